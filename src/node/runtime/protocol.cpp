@@ -1,5 +1,10 @@
 #include "protocol.hpp"
 
+#include <sys/socket.h>
+
+#include <cerrno>
+
+#include "skiff/lib/linux/descriptor_passing.hpp"
 #include "steps.hpp"
 
 namespace skiff::runtime {
@@ -115,6 +120,56 @@ Parse parse(std::string_view input, Message& out, std::size_t& used) noexcept {
   out.fields = input.substr(header_size, used - header_size);
   if (out.descriptors > max_descriptors || !well_formed(out.fields)) return Parse::damaged;
   return Parse::message;
+}
+
+bool Connection::receive(int socket, std::span<char> scratch, const Handler& handle) {
+  auto [n, passed] = sys::receive_with_descriptors(socket, scratch, max_descriptors, MSG_DONTWAIT);
+  if (n <= 0) return n < 0 && (errno == EAGAIN || errno == EINTR);
+  for (UniqueFd& fd : passed) received_.push_back(std::move(fd));
+  if (received_.size() > 2 * max_descriptors) return false;
+  input_.append(scratch.data(), static_cast<std::size_t>(n));
+  std::string_view rest = input_;
+  Message m;
+  for (std::size_t used = 0;; rest.remove_prefix(used)) {
+    const Parse outcome = parse(rest, m, used);
+    if (outcome == Parse::more) break;
+    if (outcome == Parse::damaged || m.descriptors > received_.size()) return false;
+    std::vector<UniqueFd> descriptors;
+    for (int i = 0; i < m.descriptors; ++i) {
+      descriptors.push_back(std::move(received_.front()));
+      received_.pop_front();
+    }
+    handle(rest.substr(0, used), m, std::move(descriptors));
+  }
+  input_.erase(0, input_.size() - rest.size());
+  if (input_.empty()) std::string().swap(input_);  // launch plans are large and rare
+  return true;
+}
+
+void Connection::queue(std::string frame, std::vector<UniqueFd> descriptors) {
+  queued_ += frame.size();
+  output_.push_back({std::move(frame), std::move(descriptors)});
+}
+
+bool Connection::flush(int socket) {
+  while (!output_.empty()) {
+    Outgoing& out = output_.front();
+    const ssize_t n = sys::send_with_descriptors(
+        socket, std::string_view(out.bytes).substr(out.sent), out.descriptors, MSG_DONTWAIT);
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno == EAGAIN;
+    out.descriptors.clear();
+    out.sent += static_cast<std::size_t>(n);
+    if (out.sent < out.bytes.size()) continue;
+    queued_ -= out.bytes.size();
+    output_.pop_front();
+  }
+  return true;
+}
+
+void Connection::discard_output() {
+  output_.clear();
+  queued_ = 0;
 }
 
 }  // namespace protocol

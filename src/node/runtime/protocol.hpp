@@ -11,8 +11,14 @@
 
 #include <cstdint>
 #include <cstring>
+#include <deque>
+#include <functional>
+#include <span>
 #include <string>
 #include <string_view>
+#include <vector>
+
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::runtime::protocol {
 
@@ -127,5 +133,32 @@ struct Message {
 enum class Parse : std::uint8_t { message, more, damaged };
 // Takes one frame from the front of `input`. `used` is how many bytes it had.
 Parse parse(std::string_view input, Message& out, std::size_t& used) noexcept;
+
+// The buffers of either end of a connection. The socket is non-blocking.
+class Connection {
+ public:
+  using Handler =
+      std::function<void(std::string_view frame, const Message&, std::vector<UniqueFd>)>;
+  // Reads once, through `scratch`, and calls `handle` for each complete frame. Returns false if the
+  // connection has ended or the input is damaged.
+  bool receive(int socket, std::span<char> scratch, const Handler& handle);
+
+  void queue(std::string frame, std::vector<UniqueFd> descriptors);
+  // Sends queued frames until the socket would block. Returns false on an error.
+  bool flush(int socket);
+  std::size_t queued() const noexcept { return queued_; }  // bytes
+  void discard_output();
+
+ private:
+  struct Outgoing {
+    std::string bytes;
+    std::vector<UniqueFd> descriptors;
+    std::size_t sent = 0;
+  };
+  std::string input_;
+  std::deque<UniqueFd> received_;
+  std::deque<Outgoing> output_;
+  std::size_t queued_ = 0;
+};
 
 }  // namespace skiff::runtime::protocol

@@ -8,7 +8,6 @@
 #include <cerrno>
 
 #include "skiff/lib/base/scope_exit.hpp"
-#include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -23,8 +22,6 @@ constexpr std::size_t max_queued = 16U << 20U;
 
 ShimClient::ShimClient(Executor executor)
     : executor_(executor), socket_(executor), writer_(executor) {}
-
-ShimClient::~ShimClient() = default;
 
 Result<void> ShimClient::connect(const std::string& directory) {
   // Connect through a descriptor, because the directory's path may not fit into sun_path.
@@ -51,12 +48,8 @@ Result<void> ShimClient::connect(const std::string& directory) {
 
 void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
   if (!connected_) return;
-  queued_ += frame.size();
-  if (queued_ > max_queued) return disconnect();  // treat a shim that stops reading as dead
-  Outgoing out;
-  out.bytes = std::move(frame);
-  out.descriptors = std::move(descriptors);
-  output_.push_back(std::move(out));
+  connection_.queue(std::move(frame), std::move(descriptors));
+  if (connection_.queued() > max_queued) return close();  // a shim that stops reading is dead
   if (writer_.size() == 0 && !flush() && connected_) {
     writer_.spawn("shim writer", write_pending(shared_from_this()));
   }
@@ -70,24 +63,8 @@ Task<void> ShimClient::write_pending(std::shared_ptr<ShimClient> self) {
 }
 
 bool ShimClient::flush() {
-  while (!output_.empty()) {
-    Outgoing& out = output_.front();
-    const ssize_t n = sys::send_with_descriptors(socket_.native_handle(),
-                                                 std::string_view(out.bytes).substr(out.sent),
-                                                 out.descriptors, MSG_DONTWAIT);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0 && errno == EAGAIN) return false;
-    if (n < 0) {
-      disconnect();
-      return true;
-    }
-    out.descriptors.clear();
-    out.sent += static_cast<std::size_t>(n);
-    if (out.sent < out.bytes.size()) continue;
-    queued_ -= out.bytes.size();
-    output_.pop_front();
-  }
-  return true;
+  if (!connection_.flush(socket_.native_handle())) close();
+  return connection_.queued() == 0;
 }
 
 Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, std::string frame,
@@ -120,55 +97,29 @@ std::shared_ptr<ShimClient::ExecExit> ShimClient::expect_exec(const std::string&
 Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
                            std::function<void(const Message&)> on_exit,
                            std::function<void()> on_lost) {
+  const auto dispatch = [&](std::string_view bytes, const Message& m, std::vector<UniqueFd> fds) {
+    self->dispatch(bytes, m, std::move(fds), on_exit);
+  };
+  const auto receive = [&] {
+    char buffer[16384];
+    return self->connection_.receive(self->socket_.native_handle(), buffer, dispatch);
+  };
   std::exception_ptr failure;
   while (self->connected_ && !failure) {
     boost::system::error_code ec;
     co_await self->socket_.async_wait(asio::socket_base::wait_read, error_into(ec));
     if (ec || !self->connected_) break;
     try {
-      if (!self->receive(on_exit)) break;
+      if (!receive()) break;
     } catch (...) {
       failure = std::current_exception();
     }
   }
-  self->disconnect();
+  self->close();
   co_await self->writer_.join();
   if (failure)
     std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
   on_lost();
-}
-
-bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
-  char buffer[16384];
-  auto [n, passed] = sys::receive_with_descriptors(socket_.native_handle(), buffer,
-                                                   protocol::max_descriptors, MSG_DONTWAIT);
-  if (n < 0 && (errno == EAGAIN || errno == EINTR)) return true;
-  if (n <= 0) return false;
-  for (UniqueFd& fd : passed) received_descriptors_.push_back(std::move(fd));
-  input_.append(buffer, static_cast<std::size_t>(n));
-  std::size_t at = 0;
-  Message m;
-  std::size_t used = 0;
-  while (true) {
-    auto rest = std::string_view(input_).substr(at);
-    auto outcome = protocol::parse(rest, m, used);
-    if (outcome == protocol::Parse::more) break;
-    if (outcome == protocol::Parse::damaged || m.descriptors > received_descriptors_.size())
-      return false;
-    std::vector<UniqueFd> descriptors;
-    for (int i = 0; i < m.descriptors; ++i) {
-      descriptors.push_back(std::move(received_descriptors_.front()));
-      received_descriptors_.pop_front();
-    }
-    dispatch(rest.substr(0, used), m, std::move(descriptors), on_exit);
-    at += used;
-  }
-  if (at == input_.size()) {
-    std::string().swap(input_);
-  } else {
-    input_.erase(0, at);
-  }
-  return true;
 }
 
 void ShimClient::dispatch(std::string_view bytes, const Message& m,
@@ -199,7 +150,7 @@ void ShimClient::dispatch(std::string_view bytes, const Message& m,
   it->second->done.notify_all();
 }
 
-void ShimClient::disconnect() {
+void ShimClient::close() {
   if (!connected_) return;
   connected_ = false;
   boost::system::error_code ignored;
@@ -213,9 +164,7 @@ void ShimClient::disconnect() {
     exit_status->changed.notify_all();
   }
   execs_.clear();
-  output_.clear();
+  connection_.discard_output();
 }
-
-void ShimClient::close() { disconnect(); }
 
 }  // namespace skiff::runtime

@@ -27,7 +27,6 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   using ResponsePtr = std::shared_ptr<Response>;
 
   explicit ShimClient(Executor executor);
-  ~ShimClient();
 
   // Connects to DIRECTORY/shim.sock. Fails with not_found or unavailable if no shim is listening.
   Result<void> connect(const std::string& directory);
@@ -68,27 +67,17 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
     bool lost = false;
     Signal done;
   };
-  struct Outgoing {
-    std::string bytes;
-    std::size_t sent = 0;
-    std::vector<UniqueFd> descriptors;
-  };
-  bool receive(const std::function<void(const protocol::Message&)>& on_exit);
   void dispatch(std::string_view bytes, const protocol::Message& m,
                 std::vector<UniqueFd> descriptors,
                 const std::function<void(const protocol::Message&)>& on_exit);
   bool flush();  // false if the socket would block
   static Task<void> write_pending(std::shared_ptr<ShimClient> self);
-  void disconnect();
 
   Executor executor_;
   asio::local::stream_protocol::socket socket_;
   bool connected_ = false;
   std::uint64_t requests_ = 0;
-  std::string input_;
-  std::deque<UniqueFd> received_descriptors_;
-  std::deque<Outgoing> output_;
-  std::size_t queued_ = 0;
+  protocol::Connection connection_;
   std::map<std::uint64_t, std::shared_ptr<Pending>> pending_;
   std::map<std::string, std::shared_ptr<ExecExit>> execs_;
   TaskGroup writer_;

@@ -1,14 +1,10 @@
 // The shim's epoll loop.
 #include <sys/epoll.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <ctime>
 
 #include "shim/shim.hpp"
-#include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -57,89 +53,26 @@ void Loop::run_once(std::int64_t deadline) {
 }
 
 void Client::ready() {
-  if (wants_write_) flush();
-  if (!dead_) receive();
-}
-
-void Client::receive() {
   static char buffer[16384];
-  auto [n, passed] =
-      sys::receive_with_descriptors(fd_.get(), buffer, protocol::max_descriptors, MSG_DONTWAIT);
-  if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (n <= 0) {
-    dead_ = true;
-    return;
-  }
-  for (UniqueFd& fd : passed) received_.push_back(std::move(fd));
-  if (received_.size() > 2 * protocol::max_descriptors) {
-    dead_ = true;
-    return;
-  }
-  input_.append(buffer, static_cast<std::size_t>(n));
-  handle_input();
-}
-
-void Client::handle_input() {
-  std::size_t at = 0;
-  protocol::Message m;
-  std::size_t used = 0;
-  while (!dead_) {
-    auto outcome = protocol::parse(std::string_view(input_).substr(at), m, used);
-    if (outcome == protocol::Parse::more) break;
-    if (outcome == protocol::Parse::damaged || m.descriptors > received_.size()) {
-      dead_ = true;
-      return;
-    }
-    std::vector<UniqueFd> descriptors;
-    for (int i = 0; i < m.descriptors; ++i) {
-      descriptors.push_back(std::move(received_.front()));
-      received_.pop_front();
-    }
-    shim_.handle(*this, m, std::move(descriptors));
-    at += used;
-  }
-  if (at == input_.size()) {
-    std::string().swap(input_);  // launch plans are large and rare: give the memory back
-  } else {
-    input_.erase(0, at);
-  }
+  const auto handle = [this](std::string_view, const protocol::Message& m,
+                             std::vector<UniqueFd> descriptors) {
+    if (!dead_) shim_.handle(*this, m, std::move(descriptors));
+  };
+  if (wants_write_) flush();
+  if (!dead_ && !connection_.receive(fd_.get(), buffer, handle)) dead_ = true;
 }
 
 void Client::send(std::string frame, std::vector<UniqueFd> descriptors) {
-  queued_ += frame.size();
-  if (queued_ > max_queued) {
-    dead_ = true;
-    return;
-  }
-  Outgoing out;
-  out.bytes = std::move(frame);
-  out.descriptors = std::move(descriptors);
-  output_.push_back(std::move(out));
+  if (dead_) return;
+  connection_.queue(std::move(frame), std::move(descriptors));
+  dead_ = connection_.queued() > max_queued;
   flush();
 }
 
 void Client::flush() {
-  while (!output_.empty() && !dead_) {
-    Outgoing& out = output_.front();
-    const ssize_t n = sys::send_with_descriptors(
-        fd_.get(), std::string_view(out.bytes).substr(out.sent), out.descriptors, MSG_DONTWAIT);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0 && errno == EAGAIN) break;
-    if (n < 0) {
-      dead_ = true;
-      return;
-    }
-    out.descriptors.clear();
-    out.sent += static_cast<std::size_t>(n);
-    if (out.sent < out.bytes.size()) continue;
-    queued_ -= out.bytes.size();
-    output_.pop_front();
-  }
-  bool wait = !output_.empty();
-  if (wait != wants_write_) {
-    wants_write_ = wait;
-    shim_.loop().change(fd_.get(), *this, wait);
-  }
+  dead_ = dead_ || !connection_.flush(fd_.get());
+  const bool wait = connection_.queued() > 0;
+  if (std::exchange(wants_write_, wait) != wait) shim_.loop().change(fd_.get(), *this, wait);
 }
 
 void Client::fail(std::uint64_t request, std::string_view message, int exit_code) {

@@ -4,7 +4,6 @@
 
 #include <csignal>
 #include <cstdint>
-#include <deque>
 #include <list>
 #include <memory>
 #include <string>
@@ -58,21 +57,11 @@ class Client final : public Watcher {
   int fd() const noexcept { return fd_.get(); }
 
  private:
-  struct Outgoing {
-    std::string bytes;
-    std::size_t sent = 0;
-    std::vector<UniqueFd> descriptors;
-  };
-  void receive();
-  void handle_input();
   static constexpr std::size_t max_queued = 4U << 20U;
 
   Shim& shim_;
   UniqueFd fd_;
-  std::string input_;
-  std::deque<UniqueFd> received_;
-  std::deque<Outgoing> output_;
-  std::size_t queued_ = 0;
+  protocol::Connection connection_;
   bool dead_ = false;
   bool wants_write_ = false;  // waits for the socket to become writable
 };
