@@ -1,101 +1,25 @@
 // The docker reference grammar: [host[:port]/]path[:tag][@digest].
 #include <fmt/format.h>
+#include <re2/re2.h>
 
 #include <algorithm>
 
-#include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-constexpr std::size_t kMaxName = 255;
+constexpr std::size_t kMaxName = 255, kMaxTag = 128;
 
-bool is_lower(char c) { return c >= 'a' && c <= 'z'; }
+// In Latin-1, each byte is a character.
+constinit const LazyRE2 kRepositoryPattern = {R"([a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*)",
+                                              RE2::Latin1};
+constinit const LazyRE2 kHostPattern = {
+    R"((?:\[[^\]]{2,}\]|[[:alnum:]]+(?:(?:\.|-+)[[:alnum:]]+)*)(?::[0-9]+)?)", RE2::Latin1};
+constinit const LazyRE2 kTagPattern = {R"(\w[\w.-]*)", RE2::Latin1};
+constinit const LazyRE2 kDigestPattern = {"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}", RE2::Latin1};
+
 bool is_upper(char c) { return c >= 'A' && c <= 'Z'; }
-bool is_word_char(char c) { return is_lower(c) || is_upper(c) || is_digit(c) || c == '_'; }
-
-// Runs of [a-z0-9] joined by one of ".", "_", "__" or any number of "-".
-bool is_path_component(std::string_view s) {
-  std::size_t i = 0;
-  const auto run = [&] {
-    const std::size_t from = i;
-    while (i < s.size() && (is_lower(s[i]) || is_digit(s[i]))) ++i;
-    return i > from;
-  };
-  if (!run()) return false;
-  while (i < s.size()) {
-    if (s[i] == '.') {
-      ++i;
-    } else if (s[i] == '_') {
-      ++i;
-      if (i < s.size() && s[i] == '_') ++i;
-    } else if (s[i] == '-') {
-      while (i < s.size() && s[i] == '-') ++i;
-    } else {
-      return false;
-    }
-    if (!run()) return false;
-  }
-  return true;
-}
-
-bool is_repository_path(std::string_view s) {
-  while (true) {
-    const auto slash = s.find('/');
-    if (!is_path_component(s.substr(0, slash))) return false;
-    if (slash == std::string_view::npos) return true;
-    s.remove_prefix(slash + 1);
-  }
-}
-
-bool is_host_label(std::string_view s) {
-  const auto is_allowed = [](char c) {
-    return is_lower(c) || is_upper(c) || is_digit(c) || c == '-';
-  };
-  return !s.empty() && s.front() != '-' && s.back() != '-' &&
-         std::all_of(s.begin(), s.end(), is_allowed);
-}
-
-bool is_valid_host(std::string_view s) {
-  if (s.starts_with('[')) {
-    const auto end = s.find(']');
-    if (end == std::string_view::npos || end < 3) return false;
-    s.remove_prefix(end + 1);
-    if (s.empty()) return true;
-    if (s.front() != ':') return false;
-    s.remove_prefix(1);
-    return !s.empty() && std::all_of(s.begin(), s.end(), is_digit);
-  }
-  const auto colon = s.find(':');
-  if (colon != std::string_view::npos) {
-    const auto port = s.substr(colon + 1);
-    if (port.empty() || !std::all_of(port.begin(), port.end(), is_digit)) return false;
-    s = s.substr(0, colon);
-  }
-  while (true) {
-    const auto dot = s.find('.');
-    if (!is_host_label(s.substr(0, dot))) return false;
-    if (dot == std::string_view::npos) return true;
-    s.remove_prefix(dot + 1);
-  }
-}
-
-bool is_valid_tag(std::string_view s) {
-  const auto is_allowed = [](char c) { return is_word_char(c) || c == '.' || c == '-'; };
-  return !s.empty() && s.size() <= 128 && is_word_char(s.front()) &&
-         std::all_of(s.begin(), s.end(), is_allowed);
-}
-
-bool is_valid_digest(std::string_view s) {
-  const auto colon = s.find(':');
-  if (colon == std::string_view::npos) return false;
-  const auto algorithm = s.substr(0, colon), hex = s.substr(colon + 1);
-  const std::size_t length = algorithm == "sha256" ? 64 : algorithm == "sha512" ? 128 : 0;
-  return length != 0 && hex.size() == length && std::all_of(hex.begin(), hex.end(), [](char c) {
-           return is_digit(c) || (c >= 'a' && c <= 'f');
-         });
-}
 
 bool looks_like_host(std::string_view first) {
   return first == "localhost" || first.find_first_of(".:[") != std::string_view::npos ||
@@ -114,7 +38,8 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
   if (const auto at = rest.find('@'); at != std::string_view::npos) {
     ref.digest = rest.substr(at + 1);
     rest = rest.substr(0, at);
-    if (!is_valid_digest(ref.digest)) return reference_error(text, "invalid reference format");
+    if (!RE2::FullMatch(ref.digest, *kDigestPattern))
+      return reference_error(text, "invalid reference format");
   }
   const auto slash = rest.rfind('/');
   const auto colon = rest.rfind(':');
@@ -123,7 +48,8 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
   if (tagged) {
     ref.tag = rest.substr(colon + 1);
     rest = rest.substr(0, colon);
-    if (!is_valid_tag(ref.tag)) return reference_error(text, "invalid reference format");
+    if (ref.tag.size() > kMaxTag || !RE2::FullMatch(ref.tag, *kTagPattern))
+      return reference_error(text, "invalid reference format");
   } else if (ref.digest.empty()) {
     ref.tag = "latest";
   }
@@ -131,10 +57,11 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
   if (first != std::string_view::npos && looks_like_host(rest.substr(0, first))) {
     ref.registry = canonical_registry(rest.substr(0, first));
     rest.remove_prefix(first + 1);
-    if (!is_valid_host(ref.registry)) return reference_error(text, "invalid reference format");
+    if (!RE2::FullMatch(ref.registry, *kHostPattern))
+      return reference_error(text, "invalid reference format");
   }
   ref.repository = rest;
-  if (!is_repository_path(rest)) {
+  if (!RE2::FullMatch(ref.repository, *kRepositoryPattern)) {
     if (std::any_of(rest.begin(), rest.end(), is_upper)) {
       return reference_error(
           text,
