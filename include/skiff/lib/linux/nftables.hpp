@@ -25,7 +25,7 @@ namespace skiff::nft {
 using netlink::Bytes;
 using netlink::ByteView;
 
-enum class Family : std::uint8_t { inet = 1, ipv4 = 2, bridge = 7, ipv6 = 10 };
+enum class Family : std::uint8_t { ipv4 = 2, bridge = 7, ipv6 = 10 };
 enum class Hook : std::uint8_t { prerouting, input, forward, output, postrouting };
 
 // Well-known priorities (nft(8), "Standard priority names").
@@ -56,7 +56,8 @@ enum class Base : std::uint8_t { link = 0, network = 1, transport = 2 };
 enum class Compare : std::uint8_t { eq, neq, lt, lte, gt, gte };
 
 struct Verdict {
-  enum class Type : std::int8_t { drop, accept, jump, go, ret };
+  // The codes of the kernel: NF_DROP, NF_ACCEPT, NFT_JUMP, NFT_GOTO and NFT_RETURN.
+  enum class Type : std::int8_t { drop = 0, accept = 1, jump = -3, go = -4, ret = -5 };
   Type type = Type::accept;
   std::string chain;  // target of jump and goto
   auto operator<=>(const Verdict&) const = default;
@@ -118,7 +119,15 @@ struct BaseChain {
 
 // The component types of keys and values, which `nft list` needs to print them. Each occupies whole
 // registers.
-enum class Part : std::uint8_t { ipv4, ipv6, protocol, port, mark, ifname, mac };
+enum class Part : std::uint8_t {  // the type numbers of nft(8), which are opaque to the kernel
+  ipv4 = 7,
+  ipv6 = 8,
+  mac = 9,
+  protocol = 12,
+  port = 13,
+  mark = 19,
+  ifname = 41,
+};
 
 struct Set {
   std::string name;

@@ -30,11 +30,7 @@ constexpr std::uint16_t message_type(std::uint16_t kind) {
 }
 
 nfgenmsg make_nfgenmsg(std::uint8_t family, std::uint16_t resource) {
-  nfgenmsg head{};
-  head.nfgen_family = family;
-  head.version = NFNETLINK_V0;
-  head.res_id = __builtin_bswap16(resource);
-  return head;
+  return {family, NFNETLINK_V0, __builtin_bswap16(resource)};
 }
 
 // Userdata is nft(8)'s own: type, length, NUL-terminated text; type 0 is the comment everywhere.
@@ -45,27 +41,6 @@ void write_comment(Writer& w, std::uint16_t type, std::string_view comment) {
   data.insert(data.end(), text.begin(), text.end());
   data.push_back(0);
   w.attribute(type, ByteView(data));
-}
-
-// nft(8)'s type numbers (opaque to the kernel), six bits each in a concatenation.
-std::uint32_t type_number(Part part) {
-  switch (part) {
-    case Part::ipv4:
-      return 7;
-    case Part::ipv6:
-      return 8;
-    case Part::protocol:
-      return 12;
-    case Part::port:
-      return 13;
-    case Part::mark:
-      return 19;
-    case Part::ifname:
-      return 41;
-    case Part::mac:
-      return 9;
-  }
-  return 0;
 }
 
 std::uint32_t length_of(const std::vector<Part>& parts) {
@@ -84,26 +59,11 @@ std::uint32_t unpadded_length(const std::vector<Part>& parts) {
   return length_of(parts);
 }
 
+// Each part has six bits in a concatenation.
 std::uint32_t type_of(const std::vector<Part>& parts) {
   std::uint32_t type = 0;
-  for (const Part p : parts) type = type << 6U | type_number(p);
+  for (const Part p : parts) type = type << 6U | static_cast<std::uint32_t>(p);
   return type;
-}
-
-std::int32_t code_of(Verdict::Type type) {
-  switch (type) {
-    case Verdict::Type::drop:
-      return NF_DROP;
-    case Verdict::Type::accept:
-      return NF_ACCEPT;
-    case Verdict::Type::jump:
-      return NFT_JUMP;
-    case Verdict::Type::go:
-      return NFT_GOTO;
-    case Verdict::Type::ret:
-      return NFT_RETURN;
-  }
-  return NF_ACCEPT;
 }
 
 void write_element(Writer& w, const Element& element, bool with_data) {
@@ -129,7 +89,7 @@ void write_element(Writer& w, const Element& element, bool with_data) {
 
 void write_verdict(Writer& w, const Verdict& verdict) {
   const auto nest = w.begin_nest(NFTA_DATA_VERDICT);
-  w.be32(NFTA_VERDICT_CODE, static_cast<std::uint32_t>(code_of(verdict.type)));
+  w.be32(NFTA_VERDICT_CODE, static_cast<std::uint32_t>(verdict.type));
   if (!verdict.chain.empty()) w.attribute(NFTA_VERDICT_CHAIN, std::string_view(verdict.chain));
   w.end_nest(nest);
 }
@@ -312,30 +272,21 @@ Bytes Batch::finish() {
 namespace {
 
 std::string_view verb(std::uint16_t type) {
-  switch (type & 0xffU) {
-    case NFT_MSG_NEWTABLE:
-      return "adding table";
-    case NFT_MSG_DELTABLE:
-      return "deleting table";
-    case NFT_MSG_NEWCHAIN:
-      return "adding chain";
-    case NFT_MSG_DELCHAIN:
-      return "deleting chain";
-    case NFT_MSG_NEWRULE:
-      return "adding a rule to";
-    case NFT_MSG_DELRULE:
-      return "flushing chain";
-    case NFT_MSG_NEWSET:
-      return "adding set";
-    case NFT_MSG_DELSET:
-      return "deleting set";
-    case NFT_MSG_NEWSETELEM:
-      return "adding elements to";
-    case NFT_MSG_DELSETELEM:
-      return "deleting elements of";
-    default:
-      return "the transaction";
+  constexpr std::pair<unsigned, std::string_view> kVerbs[] = {
+      {NFT_MSG_NEWTABLE, "adding table"},
+      {NFT_MSG_DELTABLE, "deleting table"},
+      {NFT_MSG_NEWCHAIN, "adding chain"},
+      {NFT_MSG_DELCHAIN, "deleting chain"},
+      {NFT_MSG_NEWRULE, "adding a rule to"},
+      {NFT_MSG_DELRULE, "flushing chain"},
+      {NFT_MSG_NEWSET, "adding set"},
+      {NFT_MSG_DELSET, "deleting set"},
+      {NFT_MSG_NEWSETELEM, "adding elements to"},
+      {NFT_MSG_DELSETELEM, "deleting elements of"}};
+  for (const auto& [kind, text] : kVerbs) {
+    if (kind == (type & 0xffU)) return text;
   }
+  return "the transaction";
 }
 
 // "adding a rule to skiff-proxy svc-..." for the message with this number. Attribute 1 is always

@@ -50,8 +50,12 @@ class Expression {
   std::size_t element_ = 0, data_ = 0;
 };
 
-ByteView view(const std::uint32_t& v) {
-  return {reinterpret_cast<const std::uint8_t*>(&v), sizeof v};
+Bytes address_type(std::uint32_t which, Reg to) {
+  return Expression("fib")
+      .reg(NFTA_FIB_DREG, to)
+      .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
+      .number(NFTA_FIB_FLAGS, which)
+      .finish();
 }
 
 }  // namespace
@@ -109,7 +113,7 @@ Rule& Rule::compare(Compare op, Reg reg, ByteView value) {
 }
 
 Rule& Rule::compare_u32(Compare op, Reg reg, std::uint32_t host_order) {
-  return compare(op, reg, view(host_order));
+  return compare(op, reg, {reinterpret_cast<const std::uint8_t*>(&host_order), sizeof host_order});
 }
 
 Rule& Rule::bitwise(Reg from, Reg to, ByteView mask, ByteView flip) {
@@ -160,21 +164,9 @@ Rule& Rule::random(std::uint32_t modulus, Reg to) {
                  .finish());
 }
 
-Rule& Rule::source_type(Reg to) {
-  return add(Expression("fib")
-                 .reg(NFTA_FIB_DREG, to)
-                 .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
-                 .number(NFTA_FIB_FLAGS, NFTA_FIB_F_SADDR)
-                 .finish());
-}
+Rule& Rule::source_type(Reg to) { return add(address_type(NFTA_FIB_F_SADDR, to)); }
 
-Rule& Rule::destination_type(Reg to) {
-  return add(Expression("fib")
-                 .reg(NFTA_FIB_DREG, to)
-                 .number(NFTA_FIB_RESULT, NFT_FIB_RESULT_ADDRTYPE)
-                 .number(NFTA_FIB_FLAGS, NFTA_FIB_F_DADDR)
-                 .finish());
-}
+Rule& Rule::destination_type(Reg to) { return add(address_type(NFTA_FIB_F_DADDR, to)); }
 
 Rule& Rule::dnat(Family family, Reg address, std::optional<Reg> port) {
   Expression e("nat");
@@ -192,15 +184,10 @@ Rule& Rule::masquerade(bool random_ports) {
 }
 
 Rule& Rule::reject(Family family) {
-  // ICMP type 3 code 3 and ICMPv6 type 1 code 4; the inet family has its own, translated numbers.
+  // ICMP type 3 code 3 and ICMPv6 type 1 code 4.
   Expression e("reject");
-  if (family == Family::inet) {
-    e.number(NFTA_REJECT_TYPE, NFT_REJECT_ICMPX_UNREACH);
-    e.writer().u8(NFTA_REJECT_ICMP_CODE, NFT_REJECT_ICMPX_PORT_UNREACH);
-  } else {
-    e.number(NFTA_REJECT_TYPE, NFT_REJECT_ICMP_UNREACH);
-    e.writer().u8(NFTA_REJECT_ICMP_CODE, family == Family::ipv4 ? 3 : 4);
-  }
+  e.number(NFTA_REJECT_TYPE, NFT_REJECT_ICMP_UNREACH);
+  e.writer().u8(NFTA_REJECT_ICMP_CODE, family == Family::ipv4 ? 3 : 4);
   return add(e.finish());
 }
 
