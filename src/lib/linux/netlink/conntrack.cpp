@@ -15,10 +15,7 @@ constexpr std::uint16_t conntrack_message_type(std::uint16_t kind) {
 }
 
 nfgenmsg conntrack_header(bool v6) {
-  nfgenmsg head{};
-  head.nfgen_family = v6 ? AF_INET6 : AF_INET;
-  head.version = NFNETLINK_V0;
-  return head;
+  return {static_cast<std::uint8_t>(v6 ? AF_INET6 : AF_INET), NFNETLINK_V0, 0};
 }
 
 FlowTuple parse_tuple(const nft::Attributes& attributes, bool v6) {
@@ -69,11 +66,8 @@ Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
     const auto attributes = nft::Attributes::of_message(m.payload);
     const nft::Attributes original = attributes.nested(CTA_TUPLE_ORIG);
     if (original.nested(CTA_TUPLE_PROTO).number(CTA_PROTO_NUM) != protocol) continue;
-    Flow flow;
-    flow.protocol = protocol;
-    flow.original = parse_tuple(original, v6);
-    flow.reply = parse_tuple(attributes.nested(CTA_TUPLE_REPLY), v6);
-    visit(flow);
+    visit(
+        {protocol, parse_tuple(original, v6), parse_tuple(attributes.nested(CTA_TUPLE_REPLY), v6)});
   }
   return {};
 }

@@ -1,17 +1,20 @@
-// rtnetlink: links, addresses, routes and neighbours.
+// rtnetlink: links, addresses, routes, neighbours and rate limits.
 #include <fmt/format.h>
 #include <linux/if_bridge.h>
 #include <linux/if_link.h>
 #include <linux/lwtunnel.h>
 #include <linux/neighbour.h>
 #include <linux/netlink.h>
+#include <linux/pkt_sched.h>
 #include <linux/rtnetlink.h>
 #include <linux/veth.h>
 #include <net/if.h>
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <cstring>
 
+#include "firewall/query.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::netlink {
@@ -60,34 +63,14 @@ Link parse_link(const Message& m) {
   link.no_arp = (head.ifi_flags & (IFF_NOARP | IFF_POINTOPOINT)) != 0;
   if (m.payload.size() < sizeof head) return link;
   for_each_attribute(ByteView(m.payload).subspan(sizeof head), [&](auto type, ByteView data) {
-    switch (type) {
-      case IFLA_IFNAME:
-        link.name = text(data);
-        break;
-      case IFLA_IFALIAS:
-        link.alias = text(data);
-        break;
-      case IFLA_MTU:
-        link.mtu = read<std::uint32_t>(data);
-        break;
-      case IFLA_MASTER:
-        link.master = read<int>(data);
-        break;
-      case IFLA_OPERSTATE:
-        // IFF_RUNNING is unsuitable: it is also set while the operational state is unknown.
-        link.running = read<std::uint8_t>(data) == kOperUp;
-        break;
-      case IFLA_ADDRESS:
-        std::memcpy(link.mac.data(), data.data(), std::min<std::size_t>(6, data.size()));
-        break;
-      case IFLA_LINKINFO:
-        for_each_attribute(data, [&](auto inner, ByteView value) {
-          if (inner == IFLA_INFO_KIND) link.kind = text(value);
-        });
-        break;
-      default:
-        break;
-    }
+    if (type == IFLA_IFNAME) link.name = text(data);
+    if (type == IFLA_IFALIAS) link.alias = text(data);
+    if (type == IFLA_MTU) link.mtu = read<std::uint32_t>(data);
+    if (type == IFLA_MASTER) link.master = read<int>(data);
+    // IFF_RUNNING is unsuitable: it is also set while the operational state is unknown.
+    if (type == IFLA_OPERSTATE) link.running = read<std::uint8_t>(data) == kOperUp;
+    if (type == IFLA_ADDRESS) link.mac = read<MacAddress>(data);
+    if (type == IFLA_LINKINFO) link.kind = nft::Attributes(data).text(IFLA_INFO_KIND);
   });
   return link;
 }
@@ -98,32 +81,17 @@ RouteEntry parse_route(const rtmsg& head, ByteView attributes, std::uint32_t& ta
   if (head.rtm_protocol != RTPROT_STATIC) route.protocol = head.rtm_protocol;
   table = head.rtm_table;
   for_each_attribute(attributes, [&](auto type, ByteView data) {
-    switch (type) {
-      case RTA_DST:
-        route.destination = Prefix{address_from(head.rtm_family, data), head.rtm_dst_len};
-        break;
-      case RTA_GATEWAY:
-        route.gateway = address_from(head.rtm_family, data);
-        break;
-      case RTA_PREFSRC:
-        route.source = address_from(head.rtm_family, data);
-        break;
-      case RTA_OIF:
-        route.interface = read<int>(data);
-        break;
-      case RTA_TABLE:
-        table = read<std::uint32_t>(data);
-        break;
-      case RTA_ENCAP:
-        for_each_attribute(data, [&](auto inner, ByteView value) {
-          // The same number in tunnels over either family.
-          if (inner != LWTUNNEL_IP_DST) return;
-          route.tunnel = address_from(value.size() == 16 ? AF_INET6 : AF_INET, value);
-        });
-        break;
-      default:
-        break;
-    }
+    const IpAddress address = address_from(head.rtm_family, data);
+    if (type == RTA_DST) route.destination = Prefix{address, head.rtm_dst_len};
+    if (type == RTA_GATEWAY) route.gateway = address;
+    if (type == RTA_PREFSRC) route.source = address;
+    if (type == RTA_OIF) route.interface = read<int>(data);
+    if (type == RTA_TABLE) table = read<std::uint32_t>(data);
+    if (type != RTA_ENCAP) return;
+    // The same number in tunnels over either family.
+    const ByteView remote = nft::Attributes(data).bytes(LWTUNNEL_IP_DST);
+    if (!remote.empty())
+      route.tunnel = address_from(remote.size() == 16 ? AF_INET6 : AF_INET, remote);
   });
   return route;
 }
@@ -413,6 +381,34 @@ Result<void> Route::set_neighbour(int link, const IpAddress& address, const MacA
   w.attribute(NDA_DST, address.view());
   w.attribute(NDA_LLADDR, ByteView(mac));
   return submit(std::move(w), "neighbour " + address.to_string());
+}
+
+Result<void> Route::limit_rate(int link, std::uint64_t bits_per_second) {
+  // The largest packet that a link hands over at once must fit into the bucket.
+  constexpr std::uint64_t kMaxPacket = 64U << 10U, kMaxBytes = 256U << 20U;
+  const std::uint64_t bytes_per_second = std::max<std::uint64_t>(bits_per_second / 8, 1);
+  const auto burst = static_cast<std::uint32_t>(
+      std::clamp(bytes_per_second / 50, kMaxPacket, kMaxBytes));  // 20 ms of it
+  tc_tbf_qopt options{};
+  options.rate.linklayer = TC_LINKLAYER_ETHERNET;
+  options.rate.rate =
+      static_cast<std::uint32_t>(std::min<std::uint64_t>(bytes_per_second, ~std::uint32_t{0}));
+  options.limit =
+      static_cast<std::uint32_t>(std::min(bytes_per_second / 40, kMaxBytes)) + burst;  // 25 ms more
+
+  const tcmsg head{.tcm_ifindex = link, .tcm_handle = 0x10000, .tcm_parent = TC_H_ROOT};
+  Writer w = route_message(RTM_NEWQDISC, kReplace, head);
+  w.attribute(TCA_KIND, std::string_view("tbf"));
+  const auto nest = w.begin_nest(TCA_OPTIONS);
+  w.attribute(TCA_TBF_PARMS,
+              ByteView(reinterpret_cast<const std::uint8_t*>(&options), sizeof options));
+  w.attribute(TCA_TBF_RATE64, ByteView(reinterpret_cast<const std::uint8_t*>(&bytes_per_second),
+                                       sizeof bytes_per_second));
+  w.u32(TCA_TBF_BURST, burst);
+  w.end_nest(nest);
+  Result<void> done = submit(std::move(w), "failed to limit the rate of a link");
+  if (done || done.error().code != Code::not_found) return done;
+  return unavailable("this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF");
 }
 
 }  // namespace skiff::netlink
