@@ -135,7 +135,6 @@ class Cgroups {
   virtual Result<CgroupStats> stats(const std::string& group) const = 0;
   // Returns the processes in the cgroup and its descendants.
   virtual Result<std::vector<pid_t>> processes(const std::string& group) const = 0;
-  virtual Result<void> freeze(const std::string& group, bool frozen) = 0;
   // Sends SIGKILL to all processes in the cgroup and its descendants, and waits for them to exit.
   // After 10 s, fails with unavailable, naming a surviving pid.
   virtual Result<void> kill(const std::string& group) = 0;

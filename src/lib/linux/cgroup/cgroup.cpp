@@ -227,37 +227,24 @@ Result<std::vector<pid_t>> CgroupsImpl::processes(const std::string& group) cons
   return pids;
 }
 
-Result<void> CgroupsImpl::freeze(const std::string& group, bool frozen) {
-  if (auto v1 = path_of("freezer", group)) {
-    return write(*v1 + "/freezer.state", frozen ? "FROZEN" : "THAWED");
-  }
-  for (std::size_t i = 0; i < roots_.size(); ++i) {
-    if (layout_.hierarchies[i].unified) {
-      return write(path(i, group) + "/cgroup.freeze", frozen ? "1" : "0");
-    }
-  }
-  return Error{Code::unavailable, "no freezer: neither its v1 hierarchy nor cgroup v2 is in use"};
-}
-
 Result<void> CgroupsImpl::kill(const std::string& group) {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     if (!layout_.hierarchies[i].unified) continue;
     system_.write_file((path(i, group) + "/cgroup.kill").c_str(), "1");
   }
   // Each round freezes the cgroup so that nothing can fork, sends SIGKILL, and thaws to deliver it.
+  const std::optional<std::string> freezer = path_of("freezer", group);
   constexpr int rounds = 1000;
   constexpr useconds_t pause_us = 10'000;
   for (int round = 0; round < rounds; ++round) {
     SKIFF_TRY(auto pids, processes(group));
     if (pids.empty()) return {};
-    bool frozen = path_of("freezer", group) && freeze(group, true);
+    const bool frozen = freezer && write(*freezer + "/freezer.state", "FROZEN");
     if (frozen) {
       SKIFF_TRY(pids, processes(group));
-      for (pid_t pid : pids) system_.kill(pid, SIGKILL);
-      SKIFF_CHECK(freeze(group, false));
-    } else {
-      for (pid_t pid : pids) system_.kill(pid, SIGKILL);
     }
+    for (pid_t pid : pids) system_.kill(pid, SIGKILL);
+    if (frozen) SKIFF_CHECK(write(*freezer + "/freezer.state", "THAWED"));
     if (round > 0) ::usleep(pause_us);
   }
   SKIFF_TRY(auto pids, processes(group));

@@ -17,7 +17,6 @@ class CgroupsImpl final : public Cgroups {
   CgroupEntry entry(const std::string& group) const override;
   Result<CgroupStats> stats(const std::string& group) const override;
   Result<std::vector<pid_t>> processes(const std::string& group) const override;
-  Result<void> freeze(const std::string& group, bool frozen) override;
   Result<void> kill(const std::string& group) override;
   Result<void> remove(const std::string& group) override;
   Result<std::vector<std::string>> children(const std::string& group) const override;

@@ -19,9 +19,6 @@ class NoCgroups final : public Cgroups {
   Result<std::vector<pid_t>> processes(const std::string&) const override {
     return std::vector<pid_t>();
   }
-  Result<void> freeze(const std::string&, bool) override {
-    return Error{Code::unavailable, "failed to freeze processes: cgroups are unavailable"};
-  }
   Result<void> kill(const std::string&) override { return {}; }
   Result<void> remove(const std::string&) override { return {}; }
   Result<std::vector<std::string>> children(const std::string&) const override {

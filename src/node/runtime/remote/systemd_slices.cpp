@@ -135,9 +135,6 @@ class SystemdSlices final : public sys::Cgroups {
   Result<std::vector<pid_t>> processes(const std::string& group) const override {
     return files_->processes(path_of(group));
   }
-  Result<void> freeze(const std::string& group, bool frozen) override {
-    return files_->freeze(path_of(group), frozen);
-  }
   Result<void> kill(const std::string& group) override { return files_->kill(path_of(group)); }
   Result<std::vector<std::string>> children(const std::string& group) const override {
     return files_->children(path_of(group));

@@ -458,8 +458,6 @@ TEST_CASE("real cgroup v2: clone into a cgroup, device filter, kill and removal"
   CHECK(responses[0] == 'y');
   CHECK(responses[1] == 'n');
   CHECK(*cgroups.processes("") == std::vector<pid_t>{pid});
-  CHECK(cgroups.freeze("a", true).has_value());
-  CHECK(cgroups.freeze("a", false).has_value());
   std::thread reaper([pid] { ::waitpid(pid, nullptr, 0); });
   CHECK(cgroups.kill("a").has_value());
   reaper.join();
