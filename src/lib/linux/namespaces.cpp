@@ -21,20 +21,12 @@ std::string unescape(std::string_view text) {
   std::string out;
   out.reserve(text.size());
   for (std::size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '\\' && i + 3 < text.size()) {
-      int value = 0;
-      bool octal = true;
-      for (std::size_t k = 1; k <= 3; ++k) {
-        octal = octal && text[i + k] >= '0' && text[i + k] <= '7';
-        value = value * 8 + (text[i + k] - '0');
-      }
-      if (octal) {
-        out.push_back(static_cast<char>(value));
-        i += 3;
-        continue;
-      }
-    }
-    out.push_back(text[i]);
+    const std::string_view digits = text.substr(i + 1, 3);
+    const bool escaped = text[i] == '\\' && digits.size() == 3 &&
+                         digits.find_first_not_of("01234567") == std::string_view::npos;
+    out.push_back(escaped ? static_cast<char>(std::stoi(std::string(digits), nullptr, 8))
+                          : text[i]);
+    if (escaped) i += 3;
   }
   return out;
 }

@@ -3,21 +3,21 @@
 
 #include <algorithm>
 
+#include "skiff/lib/base/text.hpp"
+
 namespace skiff::netlink {
 
 Result<Ranges> Ranges::parse(std::string_view text) {
   Ranges out;
-  for (;;) {
-    const std::size_t comma = text.find(',');
-    SKIFF_TRY(const Prefix range, Prefix::parse(text.substr(0, comma)));
+  for (const std::string_view part : split(text, ',')) {
+    SKIFF_TRY(const Prefix range, Prefix::parse(part));
     if (out.of(range.address.v6) != nullptr) {
       return Error{Code::invalid, "dual-stack requires one IPv4 and one IPv6 range, not " +
                                       out.to_string() + " and " + range.to_string()};
     }
     out.list.push_back(range);
-    if (comma == std::string_view::npos) return out;
-    text.remove_prefix(comma + 1);
   }
+  return out;
 }
 
 const Prefix* Ranges::of(bool v6) const noexcept {

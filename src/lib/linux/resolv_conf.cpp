@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::sys {
@@ -31,10 +32,8 @@ bool only_loopback(const ResolvConf& conf) {
 
 ResolvConf parse_resolv_conf(std::string_view text) {
   ResolvConf conf;
-  while (!text.empty()) {
-    const std::size_t end = std::min(text.find('\n'), text.size());
-    std::vector<std::string> fields = split_fields(text.substr(0, end));
-    text.remove_prefix(std::min(end + 1, text.size()));
+  for (const std::string_view line : split(text, '\n')) {
+    const std::vector<std::string> fields = split_fields(line);
     if (fields.size() < 2) continue;
     if (fields[0] == "nameserver") {
       if (netlink::IpAddress::parse(fields[1].substr(0, fields[1].find('%'))))

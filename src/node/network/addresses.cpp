@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/fnv.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::network {
 
@@ -70,14 +71,12 @@ std::optional<VethOwner> owner_of(std::string_view alias) {
   const auto space = alias.find(' ');
   if (space == std::string_view::npos || space + 1 == alias.size()) return std::nullopt;
   VethOwner owner{{}, std::string(alias.substr(space + 1)), 0};
-  for (std::string_view list = alias.substr(0, space);;) {
-    const std::size_t comma = list.find(',');
-    const auto address = IpAddress::parse(list.substr(0, comma));
+  for (const std::string_view text : split(alias.substr(0, space), ',')) {
+    const auto address = IpAddress::parse(text);
     if (!address) return std::nullopt;
     owner.addresses.push_back(*address);
-    if (comma == std::string_view::npos) return owner;
-    list.remove_prefix(comma + 1);
   }
+  return owner;
 }
 
 }  // namespace skiff::network

@@ -45,18 +45,14 @@ std::string CgroupsImpl::path(std::size_t i, const std::string& group) const {
 std::optional<std::string> CgroupsImpl::path_of(std::string_view controller,
                                                 const std::string& group) const {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
-    const auto& controllers = layout_.hierarchies[i].controllers;
-    if (std::find(controllers.begin(), controllers.end(), controller) != controllers.end())
-      return path(i, group);
+    if (skiff::contains(layout_.hierarchies[i].controllers, controller)) return path(i, group);
   }
   return std::nullopt;
 }
 
 bool CgroupsImpl::is_unified(std::string_view controller) const {
   for (const auto& h : layout_.hierarchies) {
-    if (std::find(h.controllers.begin(), h.controllers.end(), controller) != h.controllers.end()) {
-      return h.unified;
-    }
+    if (skiff::contains(h.controllers, controller)) return h.unified;
   }
   return false;
 }
@@ -285,9 +281,8 @@ Result<std::unique_ptr<Cgroups>> make_cgroups(System& system, std::string parent
     found = detect_cgroup_layout(system);
   }
   if (!found) return found.error();
-  CgroupLayout layout = std::move(*found);
   return std::unique_ptr<Cgroups>(
-      std::make_unique<CgroupsImpl>(system, std::move(layout), std::move(parent), name));
+      std::make_unique<CgroupsImpl>(system, std::move(*found), std::move(parent), name));
 }
 
 }  // namespace skiff::sys

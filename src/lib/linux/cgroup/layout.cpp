@@ -37,15 +37,10 @@ struct Membership {
 // Lines "ID:CONTROLLERS:PATH" (cgroups(7)).
 std::vector<Membership> parse_memberships(std::string_view text) {
   std::vector<Membership> out;
-  for (const auto& line : split_nonempty<std::string>(text, "\n")) {
-    auto first = line.find(':');
-    auto second = first == std::string::npos ? first : line.find(':', first + 1);
-    if (second == std::string::npos) continue;
-    Membership m;
-    m.controllers = split_nonempty<std::string>(
-        std::string_view(line).substr(first + 1, second - first - 1), ",");
-    m.path = line.substr(second + 1);
-    out.push_back(std::move(m));
+  for (std::string_view line : split(text, '\n')) {
+    if (std::ranges::count(line, ':') < 2) continue;
+    next_token(line, ':');
+    out.push_back({split_nonempty<std::string>(next_token(line, ':'), ","), std::string(line)});
   }
   return out;
 }
@@ -187,14 +182,8 @@ Result<void> mount_cgroup_hierarchies(System& system, const std::string& directo
     system.make_directory(directory.substr(0, end).c_str(), 0755);
     if (end == std::string::npos) break;
   }
-  std::string_view rest = self;
-  while (!rest.empty()) {  // "4:cpu,cpuacct:/path", "0::/path"
-    const std::string_view line = rest.substr(0, rest.find('\n'));
-    rest.remove_prefix(std::min(rest.size(), line.size() + 1));
-    const std::size_t first = line.find(':');
-    const std::size_t second = line.find(':', first + 1);
-    if (first == std::string_view::npos || second == std::string_view::npos) continue;
-    const std::string controllers(line.substr(first + 1, second - first - 1));
+  for (const Membership& membership : parse_memberships(self)) {
+    const std::string controllers = join(membership.controllers, ",");
     const bool systemd = controllers == systemd_hierarchy;
     if (controllers.find('=') != std::string::npos && !systemd) continue;
     const bool unified = controllers.empty();

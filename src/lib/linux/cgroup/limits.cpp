@@ -67,15 +67,9 @@ void parse_blkio(std::string_view text, bool bytes, CgroupStats& stats) {
 
 // The number after `key ` at the start of a line.
 std::uint64_t keyed_value(std::string_view text, std::string_view key) {
-  std::size_t at = 0;
-  while (at < text.size()) {
-    auto line = text.substr(at, text.find('\n', at) - at);
-    if (line.size() > key.size() && line.starts_with(key) && line[key.size()] == ' ') {
-      return to_u64(line.substr(key.size() + 1));
-    }
-    auto end = text.find('\n', at);
-    if (end == std::string_view::npos) break;
-    at = end + 1;
+  while (!text.empty()) {
+    std::string_view line = next_token(text, '\n');
+    if (next_token(line, ' ') == key) return to_u64(line);
   }
   return 0;
 }

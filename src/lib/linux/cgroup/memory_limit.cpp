@@ -18,9 +18,7 @@ std::vector<std::string> memory_limit_files(const std::string& process,
   for (const auto& hierarchy : parse_cgroup_layout(mountinfo, membership, "memory").hierarchies) {
     if (std::ranges::count(hierarchy.controllers, std::string("memory")) == 0) continue;
     std::string directory = process + "/root" + hierarchy.mount_point;
-    std::vector<std::string_view> parts = split(hierarchy.own_path, '/');
-    if (parts.empty()) parts.emplace_back();
-    for (const std::string_view part : parts) {
+    for (const std::string_view part : split(hierarchy.own_path, '/')) {
       directory += std::string(part) + "/";
       files.push_back(directory + (hierarchy.unified ? "memory.max" : "memory.limit_in_bytes"));
       if (hierarchy.unified) files.push_back(directory + "memory.high");

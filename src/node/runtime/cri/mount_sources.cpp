@@ -70,9 +70,7 @@ Result<void> check_shared(const std::string& path) {
   sys::MountEntry best;
   for (auto& entry : sys::parse_mountinfo(text)) {
     const auto& point = entry.mount_point;
-    bool contains_path =
-        point == "/" || path == point ||
-        (path.starts_with(point) && path.size() > point.size() && path[point.size()] == '/');
+    const bool contains_path = point == "/" || is_within(path, point);
     if (contains_path && point.size() >= best.mount_point.size()) best = std::move(entry);
   }
   if (best.shared) return {};

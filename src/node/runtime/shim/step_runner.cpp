@@ -17,6 +17,7 @@
 #include <csignal>
 #include <utility>
 
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/descriptor_passing.hpp"
 
 namespace skiff::runtime::shim {
@@ -304,14 +305,10 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
     }
     return r;
   }
-  std::string_view rest = search_path ? search_path : "/usr/sbin:/usr/bin:/sbin:/bin";
-  while (true) {
-    auto end = rest.find(':');
-    std::string directory(rest.substr(0, end));
-    out = (directory.empty() ? "." : directory) + "/" + name;
+  const std::string_view path = search_path ? search_path : "/usr/sbin:/usr/bin:/sbin:/bin";
+  for (const std::string_view directory : split(path, ':')) {
+    out = std::string(directory.empty() ? "." : directory) + "/" + name;
     if (!name.empty() && check(out) == 0) return 0;
-    if (end == std::string_view::npos) break;
-    rest.remove_prefix(end + 1);
   }
   error_ = "exec: \"" + name + "\": executable file not found in $PATH";
   return -ENOENT;

@@ -4,6 +4,7 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/lib/linux/selinux.hpp"
@@ -304,11 +305,9 @@ class PlanCompiler {
     for (const auto& [name, directory] : directories) {
       steps_.begin(Step::attach_bind).number(slot++).text(target + "/" + name);
       // cpu and cpuacct may be one hierarchy, which programs look for by either name.
-      for (std::size_t at = 0; name.find(',') != std::string::npos && at < name.size();) {
-        std::string part = name.substr(at, name.find(',', at) - at);
+      if (name.find(',') == std::string::npos) continue;
+      for (const auto& part : split_nonempty<std::string>(name, ","))
         steps_.begin(Step::symlink).text(name).text(target + "/" + part);
-        at += part.size() + 1;
-      }
     }
     if ((options.flags & MS_RDONLY) == 0) return;
     // Step::read_only_path would mount a copy, and mountinfo would list each hierarchy twice.
