@@ -79,23 +79,6 @@ Result<void> read_xattrs(int fd, TreeEntry& entry) {
   return {};
 }
 
-// Keeps the holes of a sparse file.
-Result<void> copy_content(int from, int to, const TreeEntry& entry) {
-  if (entry.size == 0 || ::ioctl(to, FICLONE, from) == 0) return {};
-  for (off_t at = 0; at < entry.size;) {
-    at = ::lseek(from, at, SEEK_DATA);
-    if (at < 0 && errno == ENXIO) break;  // only a hole is left
-    const off_t end = at < 0 ? at : ::lseek(from, at, SEEK_HOLE);
-    if (end < 0 || ::lseek(to, at, SEEK_SET) < 0) return read_error(entry.path);
-    while (at < end) {
-      const ssize_t sent = ::sendfile(to, from, &at, clamp_size(end - at));
-      if (sent == 0) errno = EIO;
-      if (sent <= 0) return create_error(entry.path);
-    }
-  }
-  return ::ftruncate(to, entry.size) == 0 ? Result<void>() : create_error(entry.path);
-}
-
 class TreeReader {
  public:
   // Offered each file that may be shared. Returns false if it must be visited instead.
@@ -183,6 +166,22 @@ class TreeReader {
 };
 
 }  // namespace
+
+Result<void> copy_content(int from, int to, const TreeEntry& entry) {
+  if (entry.size == 0 || ::ioctl(to, FICLONE, from) == 0) return {};
+  for (off_t at = 0; at < entry.size;) {
+    at = ::lseek(from, at, SEEK_DATA);
+    if (at < 0 && errno == ENXIO) break;  // only a hole is left
+    const off_t end = at < 0 ? at : ::lseek(from, at, SEEK_HOLE);
+    if (end < 0 || ::lseek(to, at, SEEK_SET) < 0) return read_error(entry.path);
+    while (at < end) {
+      const ssize_t sent = ::sendfile(to, from, &at, clamp_size(end - at));
+      if (sent == 0) errno = EIO;
+      if (sent <= 0) return create_error(entry.path);
+    }
+  }
+  return ::ftruncate(to, entry.size) == 0 ? Result<void>() : create_error(entry.path);
+}
 
 Result<TreeWriter> TreeWriter::open(const std::string& root) {
   UniqueFd fd = open_directory_at(AT_FDCWD, root);

@@ -70,4 +70,8 @@ Result<void> walk_tree(const std::string& root, const TreeFilter& filter, const 
 // Copies the content of `from` into the directory `to`, which it creates if necessary.
 Result<void> copy_tree(const std::string& from, const std::string& to, const TreeFilter& filter);
 
+// Copies a regular file into an empty one, as a reflink if possible, and keeps its holes. Uses only
+// the size of `entry`, and its path for errors.
+Result<void> copy_content(int from, int to, const TreeEntry& entry);
+
 }  // namespace skiff::sys

@@ -7,14 +7,11 @@
 #include <cerrno>
 
 #include "cri/files.hpp"
-#include "cri/shim_client.hpp"
 #include "image/layer_stack.hpp"
-#include "skiff/lib/base/descriptor_io.hpp"
+#include "skiff/lib/linux/tree_copy.hpp"
 
 namespace skiff::runtime {
 namespace {
-
-constexpr std::size_t copy_chunk = 16U << 20U;
 
 Error copy_error(const std::string& path) { return errno_error(errno, "failed to copy " + path); }
 
@@ -22,16 +19,7 @@ Result<void> copy_file(const std::string& from, const std::string& to, const str
   UniqueFd in(::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
   UniqueFd out(::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777U));
   if (!in || !out) return copy_error(from);
-  while (true) {
-    ssize_t n = ::copy_file_range(in.get(), nullptr, out.get(), nullptr, copy_chunk, 0);
-    if (n == 0) return {};
-    if (n > 0) continue;
-    if (errno != EXDEV && errno != EINVAL && errno != EOPNOTSUPP && errno != ENOSYS) {
-      return copy_error(from);
-    }
-    break;
-  }
-  return files::copy_all(in.get(), out.get(), from);
+  return sys::copy_content(in.get(), out.get(), {.path = to, .size = st.st_size});
 }
 
 Result<void> copy_entry(const std::string& from, const std::string& to);

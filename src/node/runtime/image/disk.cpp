@@ -2,9 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <linux/fs.h>
-#include <sys/ioctl.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -17,7 +14,6 @@
 
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
-#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -25,6 +21,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/lib/linux/tree_copy.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -419,13 +416,7 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
     if (!from) return errno_error(errno, "failed to read " + executable);
     const UniqueFd to(::open(file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0755));
     if (!to) return errno_error(errno, "failed to write " + file);
-    if (::ioctl(to.get(), FICLONE, from.get()) != 0) {
-      for (off_t done = 0; done < s.st_size;) {
-        const ssize_t n = ::sendfile(to.get(), from.get(), nullptr, clamp_size(s.st_size - done));
-        if (n <= 0) return errno_error(n == 0 ? EIO : errno, "failed to copy " + executable);
-        done += n;
-      }
-    }
+    SKIFF_CHECK(sys::copy_content(from.get(), to.get(), {.path = file, .size = s.st_size}));
     if (::fchmod(to.get(), 0755) != 0) return errno_error(errno, "failed to write " + file);
   }
   if (::rename(temporary.c_str(), directory.c_str()) != 0 && errno != EEXIST &&
