@@ -19,16 +19,6 @@
 namespace skiff::sys {
 namespace {
 
-struct Pipe {
-  UniqueFd read_end, write_end;
-};
-
-Result<Pipe> make_pipe() {
-  int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "pipe");
-  return Pipe{UniqueFd(ends[0]), UniqueFd(ends[1])};
-}
-
 // A memfd instead of a pipe, so that a program that never reads its input cannot block us.
 Result<UniqueFd> make_input_file(const std::string& text) {
   UniqueFd file(::memfd_create("input", MFD_CLOEXEC));
@@ -89,6 +79,12 @@ Result<void> read_output(const Program& program, const Pipe& output, const Pipe&
 }
 
 }  // namespace
+
+Result<Pipe> make_pipe() {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "pipe");
+  return Pipe{UniqueFd(ends[0]), UniqueFd(ends[1])};
+}
 
 Result<pid_t> spawn_program(std::vector<std::string> argv, SpawnOptions options) {
   if (!options.environment) options.environment = environment_with({});

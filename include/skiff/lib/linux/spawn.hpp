@@ -9,8 +9,14 @@
 #include <vector>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::sys {
+
+struct Pipe {
+  UniqueFd read_end, write_end;
+};
+Result<Pipe> make_pipe();  // blocking, and closed on exec
 
 struct SpawnOptions {
   enum class Group : std::uint8_t { inherited, new_group, new_session };

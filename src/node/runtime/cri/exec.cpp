@@ -10,6 +10,7 @@
 
 #include "cri/runtime_impl.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -18,20 +19,8 @@ using asio::posix::stream_descriptor;
 using protocol::Frame;
 using protocol::Tag;
 using protocol::Type;
-
-struct Pipe {
-  UniqueFd read;
-  UniqueFd write;
-};
-
-Result<Pipe> make_pipe() {
-  int fds[2];
-  if (::pipe2(fds, O_CLOEXEC) < 0) return errno_error(errno, "pipe");
-  Pipe pipe;
-  pipe.read = UniqueFd(fds[0]);
-  pipe.write = UniqueFd(fds[1]);
-  return pipe;
-}
+using sys::make_pipe;
+using sys::Pipe;
 
 void set_nonblocking(const UniqueFd& fd) {
   if (fd) ::fcntl(fd.get(), F_SETFL, ::fcntl(fd.get(), F_GETFL) | O_NONBLOCK);
@@ -187,8 +176,8 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
   std::vector<UniqueFd> stdio;
   stdio.push_back(std::move(null));
-  stdio.push_back(std::move(out.write));
-  stdio.push_back(std::move(err.write));
+  stdio.push_back(std::move(out.write_end));
+  stdio.push_back(std::move(err.write_end));
   std::string program = command.front();
   auto started = co_await start_exec(found, std::move(command), protocol::flag_kill_descendants,
                                      std::move(stdio));
@@ -196,8 +185,10 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   const ScopeExit kill_if_running(
       [&] { kill_exec(*started->shim, started->exec_id, *started->exit_status); });
   auto limit = options_.exec_output_limit;
-  auto captured_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
-  auto captured_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
+  auto captured_out =
+      std::make_shared<CapturedOutput>(env_.executor, std::move(out.read_end), limit);
+  auto captured_err =
+      std::make_shared<CapturedOutput>(env_.executor, std::move(err.read_end), limit);
   // They end with the pipes, or when the descriptors are closed below.
   const ScopeExit close_outputs([&] {
     boost::system::error_code ignored;
@@ -239,11 +230,11 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     if (request.stdin_open) {
       SKIFF_CO_TRY(in, make_pipe());
     } else {
-      in.read = UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+      in.read_end = UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     }
-    stdio.push_back(std::move(in.read));
-    stdio.push_back(std::move(out.write));
-    stdio.push_back(std::move(err.write));
+    stdio.push_back(std::move(in.read_end));
+    stdio.push_back(std::move(out.write_end));
+    stdio.push_back(std::move(err.write_end));
   }
   const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
   auto started = co_await start_exec(found, std::move(request.command), flags, std::move(stdio));
@@ -257,9 +248,9 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
       stream->in = UniqueFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
     }
   } else {
-    stream->in = std::move(in.write);
-    stream->out = std::move(out.read);
-    stream->err = std::move(err.read);
+    stream->in = std::move(in.write_end);
+    stream->out = std::move(out.read_end);
+    stream->err = std::move(err.read_end);
     set_nonblocking(stream->in);
     set_nonblocking(stream->out);
     set_nonblocking(stream->err);
@@ -278,18 +269,18 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool w
   SKIFF_CO_TRY(Pipe out, make_pipe());
   SKIFF_CO_TRY(Pipe err, make_pipe());
   std::vector<UniqueFd> sinks;
-  sinks.push_back(std::move(out.write));
-  if (!tty) sinks.push_back(std::move(err.write));
+  sinks.push_back(std::move(out.write_end));
+  if (!tty) sinks.push_back(std::move(err.write_end));
   auto request = shim->next_request();
   Frame frame(Type::attach, request, static_cast<std::uint16_t>(sinks.size()));
   frame.put(Tag::container, id);
   if (!with_stdin) frame.put(Tag::flags, std::uint64_t{protocol::flag_keep_stdin});
   SKIFF_CO_TRY(auto response, co_await shim->call(request, frame.finish(), std::move(sinks)));
   auto stream = std::make_unique<AttachStream>(c);
-  stream->out = std::move(out.read);
+  stream->out = std::move(out.read_end);
   set_nonblocking(stream->out);
   if (!tty) {
-    stream->err = std::move(err.read);
+    stream->err = std::move(err.read_end);
     set_nonblocking(stream->err);
   }
   auto& received = response->descriptors;

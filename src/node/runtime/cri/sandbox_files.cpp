@@ -15,6 +15,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/shim.hpp"
 #include "steps.hpp"
@@ -110,27 +111,23 @@ Result<std::string> shim_plan(const SandboxContext& s) {
 
 // Starts the shim and waits until it is ready. Its stderr becomes the error message.
 Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
-  int pipe[2];
-  if (::pipe2(pipe, O_CLOEXEC) < 0) return errno_error(errno, "pipe");
-  int null = ::open("/dev/null", O_RDWR | O_CLOEXEC);
+  SKIFF_TRY(sys::Pipe errors, sys::make_pipe());
+  const UniqueFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   std::vector<std::string> argv = s.shim_command;
   argv.push_back(dir);
-  const int stdio[3] = {null, null, pipe[1]};
-  auto pid = spawn_shim(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory);
-  ::close(pipe[1]);
-  ::close(null);
+  const int stdio[3] = {null.get(), null.get(), errors.write_end.get()};
+  SKIFF_TRY(const pid_t pid,
+            spawn_shim(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory));
+  errors.write_end.reset();
   std::string error_message;
-  if (pid) {
-    char buffer[512];
-    ssize_t n = 0;
-    while ((n = ::read(pipe[0], buffer, sizeof buffer)) > 0 || (n < 0 && errno == EINTR)) {
-      if (n > 0) error_message.append(buffer, static_cast<std::size_t>(n));
-    }
+  char buffer[512];
+  ssize_t n = 0;
+  while ((n = ::read(errors.read_end.get(), buffer, sizeof buffer)) > 0 ||
+         (n < 0 && errno == EINTR)) {
+    if (n > 0) error_message.append(buffer, static_cast<std::size_t>(n));
   }
-  ::close(pipe[0]);
-  if (!pid) return pid.error();
   int status = 0;
-  while (::waitpid(*pid, &status, 0) < 0 && errno == EINTR) {
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return {};
   while (error_message.ends_with('\n')) error_message.pop_back();

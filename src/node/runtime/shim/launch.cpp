@@ -12,6 +12,7 @@
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/linux/spawn.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -24,18 +25,14 @@ using protocol::Type;
 
 constexpr int start_error_code = 128;  // CRI convention for a failed start
 
-struct Pipe {
-  UniqueFd read;
-  UniqueFd write;
-};
-
-bool make_pipe(Pipe& pipe, bool read_nonblocking) {
-  int fds[2];
-  if (::pipe2(fds, O_CLOEXEC) < 0) return false;
-  pipe.read = UniqueFd(fds[0]);
-  pipe.write = UniqueFd(fds[1]);
-  if (read_nonblocking) ::fcntl(fds[0], F_SETFL, O_NONBLOCK);
-  return true;
+// The shim reads the outputs without blocking.
+Result<void> open_pipes(sys::Pipe* in, sys::Pipe& out, sys::Pipe& err) {
+  for (sys::Pipe* pipe : {&out, &err, in}) {
+    if (!pipe) continue;
+    SKIFF_TRY(*pipe, sys::make_pipe());
+    if (pipe != in) ::fcntl(pipe->read_end.get(), F_SETFL, O_NONBLOCK);
+  }
+  return {};
 }
 
 // True for a pod with hostPID.
@@ -173,26 +170,24 @@ void Shim::start(Client& client, const Message& m, std::vector<UniqueFd> descrip
   launch.pid_namespace = m.text(Tag::pid_namespace);
   launch.steps = m.text(Tag::steps);
   if (!descriptors.empty()) launch.hook_socket = descriptors[0].get();
-  Pipe in;
-  Pipe out;
-  Pipe err;
+  sys::Pipe in, out, err;
   const bool tty = (c.flags & protocol::flag_tty) != 0;
-  bool created = tty || (make_pipe(out, true) && make_pipe(err, true));
-  if (!tty && (c.flags & protocol::flag_stdin)) created = created && make_pipe(in, false);
-  if (!created) return launch_failed(&c, nullptr, std::string("pipe: ") + sys::error_text(errno));
-  launch.stdio[0] = in.read.get();
-  launch.stdio[1] = out.write.get();
-  launch.stdio[2] = err.write.get();
+  const bool has_stdin = (c.flags & protocol::flag_stdin) != 0;
+  const Result<void> piped = tty ? Result<void>() : open_pipes(has_stdin ? &in : nullptr, out, err);
+  if (!piped) return launch_failed(&c, nullptr, piped.error().message);
+  launch.stdio[0] = in.read_end.get();
+  launch.stdio[1] = out.write_end.get();
+  launch.stdio[2] = err.write_end.get();
   UniqueFd report;
   c.pid = fork_process(launch, report, c.late_fork);
   if (c.pid < 0) {
     r = std::exchange(c.pid, 0);
     return launch_failed(&c, nullptr, std::string("clone3: ") + sys::error_text(r));
   }
-  c.input = std::move(in.write);
+  c.input = std::move(in.write_end);
   c.report = std::make_unique<Report>(*this, std::move(report), &c, nullptr);
   loop_.watch(c.report->fd(), *c.report);
-  if (!tty) watch_streams(c, std::move(out.read), std::move(err.read));
+  if (!tty) watch_streams(c, std::move(out.read_end), std::move(err.read_end));
 }
 
 void Shim::watch_streams(Container& c, UniqueFd out, UniqueFd err) {
