@@ -35,8 +35,6 @@ bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
 Result<void> make_tunnel(netlink::Route& route, const LocalNode& local) {
   constexpr std::uint32_t kInitialMtu = 1450;
   const netlink::MacAddress mac = tunnel_mac(local.ranges.list.front());
-  // The link of an earlier version would hold the port.
-  if (const auto old = route.link("skiff-vxlan")) SKIFF_CHECK(route.delete_link(old->index));
   auto created = route.add_vxlan(local.tunnel, mac, kVxlanPort, kInitialMtu);
   if (!created && created.error().code != Code::already_exists) return created;
   SKIFF_TRY(const auto link, route.link(local.tunnel));
