@@ -1,4 +1,4 @@
-/* Embeds the shim program. src/node/runtime/cri/spawn_shim.cpp reads it. */
+/* Embeds the shim program. src/node/runtime/cri/sandbox_files.cpp reads it. */
 __asm__(
     ".pushsection .rodata.skiff_shim_image, \"a\"\n"
     ".globl skiff_shim_image_begin, skiff_shim_image_end\n"

@@ -2,14 +2,15 @@
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <filesystem>
 
 #include "cri/files.hpp"
-#include "cri/shim_client.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
@@ -79,6 +80,47 @@ Result<void> check_shared(const std::string& path) {
                  best.mount_point);
 }
 
+HostDevice from_stat(const struct stat& st, std::string path) {
+  HostDevice d;
+  d.path = std::move(path);
+  d.type = S_ISBLK(st.st_mode) ? 'b' : 'c';
+  d.major = major(st.st_rdev);
+  d.minor = minor(st.st_rdev);
+  d.mode = st.st_mode & 07777U;
+  d.uid = st.st_uid;
+  d.gid = st.st_gid;
+  return d;
+}
+
+// Omits the per-container ones, such as /dev/pts.
+void collect_devices(const std::string& directory, int depth, std::vector<HostDevice>& out) {
+  for (const std::string& name : files::list_or_empty(directory)) {
+    if (name == "pts" || name == "shm" || name == "fd" || name == "mqueue" || name == "console" ||
+        name == ".lxc" || name == ".lxd-mounts" || name == ".udev") {
+      continue;
+    }
+    std::string path = directory + "/" + name;
+    struct stat st;
+    if (::lstat(path.c_str(), &st) != 0) continue;
+    constexpr int max_depth = 4;
+    if (S_ISDIR(st.st_mode) && depth < max_depth) collect_devices(path, depth + 1, out);
+    if (S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode)) out.push_back(from_stat(st, path));
+  }
+}
+
+Result<HostDevice> find_device(const Device& device) {
+  struct stat st;
+  if (::stat(device.host_path.c_str(), &st) != 0) {
+    return errno_error(errno, "device " + device.host_path);
+  }
+  if (!S_ISBLK(st.st_mode) && !S_ISCHR(st.st_mode)) {
+    return Error{Code::invalid, device.host_path + " is not a device node"};
+  }
+  auto d = from_stat(st, device.container_path.empty() ? device.host_path : device.container_path);
+  d.access = device.permissions;
+  return d;
+}
+
 }  // namespace
 
 Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
@@ -106,7 +148,7 @@ Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
                                      const std::vector<Device>& devices, bool privileged) {
   HostPaths out;
   SKIFF_TRY(out.mounts, resolve_mounts(mounts, out.canonical_sources));
-  if (privileged) out.devices = all_host_devices();
+  if (privileged) collect_devices("/dev", 0, out.devices);
   for (const auto& d : devices) {
     SKIFF_TRY(auto found, find_device(d));
     std::erase_if(out.devices, [&](const HostDevice& other) { return other.path == found.path; });

@@ -6,19 +6,26 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cerrno>
+#include <memory>
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
-#include "cri/spawn_shim.hpp"
 #include "protocol.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/embedded_program.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/spawn.hpp"
+#include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/shim.hpp"
 #include "steps.hpp"
+
+// cmake/shim_image.c defines these in the static binary. In other programs, they are null.
+extern "C" [[gnu::weak]] const char skiff_shim_image_begin[], skiff_shim_image_end[];
 
 namespace skiff::runtime {
 namespace {
@@ -109,6 +116,31 @@ Result<std::string> shim_plan(const SandboxContext& s) {
   return frame.finish();
 }
 
+// Created for the first pod, so that an idle node has no copy, and kept until the process exits.
+// Null if it cannot be created now.
+const sys::EmbeddedProgram* shim_program() {
+  static std::atomic<const sys::EmbeddedProgram*> shared;
+  static std::atomic_flag warned;
+  const sys::EmbeddedProgram* existing = shared.load();
+  if (existing != nullptr || skiff_shim_image_begin == nullptr) return existing;
+  const std::string_view image(+skiff_shim_image_begin, +skiff_shim_image_end);
+  auto created = sys::EmbeddedProgram::create(image);
+  // A fork in another thread can make it fail, most often that for another pod's shim.
+  for (int retries = 3; !created && retries > 0; --retries) {
+    if (shared.load() != nullptr) return shared.load();
+    created = sys::EmbeddedProgram::create(image);
+  }
+  if (!created) {
+    if (!warned.test_and_set()) {
+      log::warn("runtime", "failed to prepare the shim program; a pod needs 1 MB more without it",
+                {{"error", created.error()}});
+    }
+    return nullptr;
+  }
+  auto own = std::make_unique<const sys::EmbeddedProgram>(std::move(*created));
+  return shared.compare_exchange_strong(existing, own.get()) ? own.release() : existing;
+}
+
 // Starts the shim and waits until it is ready. Its stderr becomes the error message.
 Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
   SKIFF_TRY(sys::Pipe errors, sys::make_pipe());
@@ -116,8 +148,11 @@ Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
   std::vector<std::string> argv = s.shim_command;
   argv.push_back(dir);
   const int stdio[3] = {null.get(), null.get(), errors.write_end.get()};
+  const std::string cgroup = s.cgroups->entry(shims_cgroup).unified_directory;
+  // The small shim program, if this binary embeds it (docs/internals/node.md).
+  const sys::EmbeddedProgram* program = shim_program();
   SKIFF_TRY(const pid_t pid,
-            spawn_shim(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory));
+            program ? program->spawn(argv, stdio, cgroup) : sys::spawn_self(argv, stdio, cgroup));
   errors.write_end.reset();
   std::string error_message;
   char buffer[512];

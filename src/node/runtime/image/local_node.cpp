@@ -1,4 +1,4 @@
-#include "image/local_node.hpp"
+// What the image store does differently on a node of a local cluster.
 
 #include <fmt/format.h>
 #include <sys/stat.h>

@@ -11,13 +11,13 @@
 #include "image/disk.hpp"
 #include "image/documents.hpp"
 #include "image/index.hpp"
-#include "image/local_node.hpp"
 #include "image/registry.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/local_node_settings.hpp"
 
 namespace skiff::runtime {
 
@@ -36,6 +36,16 @@ struct PendingImage {
 struct LayerOrigin {
   std::string repository;  // with its registry
   ImageAccess access;
+};
+
+// The imported images of a shared store, which a node of a local cluster uses in place.
+struct SharedImages {
+  std::string version;  // changes when the store's index does
+  ImageIndex index;
+
+  // Returns nullopt if the index is still at `version`. Blocks.
+  static Result<std::optional<SharedImages>> read(const std::string& root,
+                                                  const std::string& version);
 };
 
 struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {

@@ -13,7 +13,6 @@
 #include <cerrno>
 #include <csignal>
 
-#include "shim/pause.hpp"
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
 #include "skiff/node/runtime/shim.hpp"

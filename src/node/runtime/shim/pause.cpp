@@ -1,7 +1,5 @@
 // A container with CAP_SYS_PTRACE can take over the pause process, so it is left with an empty
 // root, no descriptors, no capabilities and almost no system calls.
-#include "shim/pause.hpp"
-
 #include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/mount.h>
@@ -14,6 +12,7 @@
 #include <cerrno>
 #include <csignal>
 
+#include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/security.hpp"

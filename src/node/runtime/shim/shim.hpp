@@ -20,6 +20,12 @@ namespace skiff::runtime::shim {
 std::int64_t wall_nanoseconds() noexcept;
 std::int64_t monotonic_nanoseconds() noexcept;
 
+// Forks the first process of a pod's shared PID namespace, which keeps it alive and reaps orphans,
+// and waits until it is confined. `directory` is the sandbox's. `userns` is the pin of the user
+// namespace that is to own the PID namespace. If it is "", the process's mount namespace has the
+// PID namespace's procfs at /proc. Returns the PID or a negative errno.
+pid_t start_pause(const std::string& directory, const std::string& userns);
+
 class Watcher {
  public:
   virtual ~Watcher() = default;

@@ -52,9 +52,4 @@ bool is_within(const std::string& path, const std::string& directory);
 // Effective command line: CRI's rules for command, args, entrypoint and cmd. invalid when empty.
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c);
 
-// The device node at `host_path`. Fails with not_found, or with invalid if it is not a device.
-Result<HostDevice> find_device(const Device& device);
-// Every device node below /dev, except per-container ones such as /dev/pts.
-std::vector<HostDevice> all_host_devices();
-
 }  // namespace skiff::runtime
