@@ -6,7 +6,7 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "cni_plugin_protocol.hpp"
+#include "cni_documents.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/node/network/cni_plugin.hpp"

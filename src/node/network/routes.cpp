@@ -10,9 +10,27 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "wireguard_link.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::network {
+
+// This node's WireGuard link for pod traffic between nodes. Blocks; not thread-safe.
+class WireGuardLink {
+ public:
+  static constexpr const char* kName = "skiff-wg";
+
+  // Creates the link, its key and its addresses in `own`, where missing. Returns its index.
+  Result<int> set_up(netlink::Route& route, const netlink::Ranges& own, std::uint32_t mtu);
+  // Updates only changed peers, because the kernel may have learned a newer endpoint.
+  Result<void> set_peers(int link, WireGuardPeers wanted);
+  // In base64; "" before set_up().
+  const std::string& public_key() const { return public_key_; }
+
+ private:
+  std::string public_key_;
+  WireGuardPeers configured_peers_;
+};
+
 namespace {
 
 using api::Ptr;
@@ -114,7 +132,55 @@ Result<RouteChanges> sync_routes(const std::vector<Peer>& peers, const LocalNode
   return changes;
 }
 
+using netlink::WireGuard;
+
+Result<WireGuard::Key> ensure_key(int link) {
+  SKIFF_TRY(auto device, WireGuard::open(link));
+  SKIFF_TRY(auto status, device.status());
+  if (!status.public_key) {
+    WireGuard::Key private_key{};
+    SystemRandom().fill(private_key);
+    SKIFF_CHECK(device.listen(private_key, kWireGuardPort));
+    SKIFF_TRY(status, device.status());
+  }
+  if (!status.public_key) return Error{Code::internal, "failed to set the WireGuard private key"};
+  return *status.public_key;
+}
+
 }  // namespace
+
+Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& own,
+                                  std::uint32_t mtu) {
+  const Result<void> created = route.add_wireguard(kName);
+  if (!created && created.error().code != Code::already_exists) {
+    return annotate(created.error(),
+                    "kernel WireGuard support is required (Linux 5.6, CONFIG_WIREGUARD)");
+  }
+  SKIFF_TRY(const auto link, route.link(kName));
+  SKIFF_TRY(const WireGuard::Key key, ensure_key(link.index));
+  public_key_ = base64_encode(std::string(key.begin(), key.end()));
+  if (!link.up || link.mtu != mtu) {
+    const Result<void> up = route.change_link(link.index, {.up = true, .mtu = mtu});
+    if (!up)
+      return annotate(up.error(), fmt::format("WireGuard needs the UDP port {}", kWireGuardPort));
+  }
+  SKIFF_CHECK(assign_tunnel_addresses(route, link.index, own));
+  return link.index;
+}
+
+Result<void> WireGuardLink::set_peers(int link, WireGuardPeers wanted) {
+  SKIFF_TRY(auto device, WireGuard::open(link));
+  SKIFF_TRY(const auto status, device.status());
+  for (const WireGuard::Key& key : status.peers) {
+    if (!wanted.contains(key)) SKIFF_CHECK(device.remove_peer(key));
+  }
+  for (const auto& [key, peer] : wanted) {
+    const bool same = status.peers.contains(key) && configured_peers_[key] == peer;
+    if (!same) SKIFF_CHECK(device.set_peer(key, peer));
+  }
+  configured_peers_ = std::move(wanted);
+  return {};
+}
 
 struct RouteController::State {
   State(Env e, client::Client& c, client::InformerFactory& informers, RouteOptions o)
