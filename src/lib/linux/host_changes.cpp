@@ -1,6 +1,7 @@
 #include "skiff/lib/linux/host_changes.hpp"
 
 #include <fmt/format.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,11 +9,11 @@
 #include <filesystem>
 #include <optional>
 
-#include "host_undo.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -79,6 +80,127 @@ std::vector<std::string> sysctls_changed_with(const std::string& name) {
   }
   return names;
 }
+
+// Returns 0 or a negative errno.
+int remove_cgroup_tree(const std::string& directory) {
+  std::vector<std::string> children;
+  real_system().list_directory(directory.c_str(), children, true);
+  for (const std::string& child : children) remove_cgroup_tree(directory + "/" + child);
+  return real_system().remove_directory(directory.c_str());
+}
+
+bool confines_a_process(const std::string& profile) {
+  std::vector<std::string> processes;
+  real_system().list_directory("/proc", processes, true);
+  return std::ranges::any_of(processes, [&](const std::string& pid) {
+    const Result<std::string> label = files::read("/proc/" + pid + "/attr/current");
+    return label && label->starts_with(profile + " (");
+  });
+}
+
+Result<void> unmount_if_empty(const std::string& path) {
+  std::error_code ec;
+  if (!std::filesystem::is_empty(path, ec)) return {};
+  if (::umount2(path.c_str(), MNT_DETACH) == 0 || errno == EINVAL) return {};
+  return errno_error(errno, "failed to unmount " + path);
+}
+
+class HostUndo {
+ public:
+  // `report` outlives this, and gets a sentence for each thing that was undone or had to stay.
+  explicit HostUndo(std::vector<std::string>& report) : report_(report) {}
+
+  // Succeeds also if the change was never made, or if something else now depends on it.
+  Result<void> undo(const HostChange& change) {
+    switch (change.kind) {
+      case HostChange::Kind::sysctl:
+        return restore_sysctl(change);
+      case HostChange::Kind::loopback_address:
+        return remove_address(change.name);
+      case HostChange::Kind::cgroup:
+        return remove_cgroup(change.name);
+      case HostChange::Kind::apparmor_profile:
+        return unload_profile(change.name);
+      case HostChange::Kind::mount:
+        return unmount_if_empty(change.name);
+      case HostChange::Kind::file:
+      case HostChange::Kind::directory:
+        return remove_path(change);
+    }
+    return {};
+  }
+
+ private:
+  Result<void> restore_sysctl(const HostChange& change) {
+    const Result<std::string> current = files::read("/proc/sys/" + change.name);
+    if (!current && current.error().code != Code::not_found) return current.error();
+    if (!current || trim(*current) != change.value || change.previous.empty()) return {};
+    for (const Sysctl& sysctl : change.previous) {
+      const Result<void> written = netlink::write_sysctl(sysctl.name, sysctl.value);
+      if (!written && written.error().code != Code::not_found)
+        return written;  // else: no such link
+    }
+    report_.push_back("Restored the sysctl " + change.name + " to " +
+                      change.previous.front().value);
+    return {};
+  }
+
+  Result<void> remove_address(const std::string& name) {
+    SKIFF_TRY(const auto address, netlink::Prefix::parse(name));
+    SKIFF_TRY(auto route, netlink::Route::open());
+    SKIFF_TRY(const auto loopback, route.link("lo"));
+    SKIFF_TRY(const auto present, route.addresses(loopback.index));
+    if (std::ranges::find(present, address) == present.end()) return {};
+    SKIFF_CHECK(route.delete_address(loopback.index, address));
+    report_.push_back("Removed the address " + name + " from lo");
+    return {};
+  }
+
+  Result<void> remove_cgroup(const std::string& path) {
+    int r = remove_cgroup_tree(path);
+    // A shim leaves its cgroup a moment after its pod was removed.
+    for (; r == -EBUSY && cgroup_retries_ > 0; --cgroup_retries_) {
+      ::usleep(10'000);
+      r = remove_cgroup_tree(path);
+    }
+    if (r == -ENOENT) return {};
+    if (r < 0 && r != -EBUSY) return errno_error(-r, "failed to remove the cgroup " + path);
+    report_.push_back(r < 0 ? "Kept the cgroup " + path + ", which still has processes"
+                            : "Removed the cgroup " + path);
+    return {};
+  }
+
+  Result<void> unload_profile(const std::string& name) {
+    // The containers of a local cluster would become unconfined.
+    if (confines_a_process(name)) {
+      report_.push_back("Kept the AppArmor profile " + name + ", which is in use");
+      return {};
+    }
+    const int r = real_system().write_file("/sys/kernel/security/apparmor/.remove", name);
+    if (r == -ENOENT) return {};
+    if (r < 0) return errno_error(-r, "failed to unload the AppArmor profile " + name);
+    report_.push_back("Unloaded the AppArmor profile " + name);
+    return {};
+  }
+
+  Result<void> remove_path(const HostChange& change) {
+    const bool file = change.kind == HostChange::Kind::file;
+    if ((file ? ::unlink(change.name.c_str()) : ::rmdir(change.name.c_str())) == 0) {
+      report_.push_back("Removed " + change.name);
+      return {};
+    }
+    const int number = errno;
+    if (number == ENOENT) return {};
+    if (number != ENOTEMPTY && number != EBUSY && number != ENOTDIR && number != EISDIR) {
+      return errno_error(number, "failed to remove " + change.name);
+    }
+    report_.push_back("Kept " + change.name + ", which is in use");
+    return {};
+  }
+
+  std::vector<std::string>& report_;
+  int cgroup_retries_ = 500;  // of 10 ms each, for all hierarchies together
+};
 
 }  // namespace
 
