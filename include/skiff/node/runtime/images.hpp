@@ -119,7 +119,6 @@ struct UnpackLimits {
 };
 
 struct RegistrySettings {
-  bool plain_http = false;  // loopback hosts always try plain HTTP as well
   bool skip_tls_verify = false;
   std::string ca_file;    // PEM; trusted in addition to the system's CAs
   std::string cert_file;  // PEM client certificate, and its key

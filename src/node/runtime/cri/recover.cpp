@@ -298,7 +298,7 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
   auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
   sandbox->status.id = id;
   sandbox->stopping = true;
-  if (co_await connect(sandbox, layout_.sandbox(id))) (void)co_await stop_shim(sandbox);
+  if (co_await connect(sandbox, layout_.sandbox(id))) co_await stop_shim(sandbox);
   auto work = [layout = layout_, id, cgroups = cgroups_.get()]() -> Result<void> {
     const auto record = load_record<SandboxFile>(layout.sandbox(id) + "/sandbox.json");
     const SandboxConfig config = record ? record->config : SandboxConfig();

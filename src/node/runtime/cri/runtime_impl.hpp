@@ -104,7 +104,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> clean_up(std::string key, std::function<Result<void>()> work);
   Task<void> wait_closed();
   Task<void> update_qos_shares();
-  Task<Result<void>> stop_shim(SandboxPtr sandbox);
+  Task<void> stop_shim(SandboxPtr sandbox);
   Task<Result<void>> connect(SandboxPtr sandbox, std::string directory);
   Task<Result<void>> send_stop_signal(ContainerPtr container, Duration grace);
   Task<Result<void>> wait_exited(ContainerPtr container);

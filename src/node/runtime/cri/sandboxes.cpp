@@ -276,14 +276,14 @@ Task<Result<void>> RuntimeImpl::stop_sandbox(std::string id) {
 }
 
 // Tells the shim to kill its containers and exit. Kills the shim if it does not respond.
-Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
+Task<void> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   // A shim outlives a broken connection. One that cannot be reached again is taken to have exited.
   const bool disconnected = sandbox->shim && !sandbox->shim->connected();
   if (disconnected && sandbox->status.state == SandboxState::ready && !events_.closed()) {
-    if (!co_await connect(sandbox, layout_.sandbox(sandbox->status.id))) co_return Result<void>();
+    if (!co_await connect(sandbox, layout_.sandbox(sandbox->status.id))) co_return;
   }
   auto shim = sandbox->shim;
-  if (!shim || !shim->connected()) co_return Result<void>();
+  if (!shim || !shim->connected()) co_return;
   auto request = shim->next_request();
   std::string frame = Frame(Type::shutdown, request).finish();
   auto response = co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim",
@@ -294,14 +294,13 @@ Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
     ::kill(sandbox->status.shim_pid, SIGKILL);
   }
   shim->close();
-  co_return Result<void>();
 }
 
 Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   const auto lock = co_await sandbox->mutex.lock();
   if (sandbox->released) co_return Result<void>();
   sandbox->stopping = true;
-  SKIFF_CO_CHECK(co_await stop_shim(sandbox));
+  co_await stop_shim(sandbox);
   const std::string id = sandbox->status.id;
   auto containers = containers_of(id);
   auto work = [layout = layout_, config = sandbox->status.config, id, containers,

@@ -62,7 +62,7 @@ bool ImageStore::State::may_read_layer(const std::string& diff_id,
 }
 
 bool ImageStore::State::must_fetch(const std::string& diff_id, const LayerOrigin& reader) const {
-  return !missing_layers({diff_id}).empty() || !may_read_layer(diff_id, reader);
+  return is_missing(diff_id) || !may_read_layer(diff_id, reader);
 }
 
 }  // namespace skiff::runtime

@@ -126,7 +126,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   co_await verify_layers(all_layers, LayerCheck::content);
   std::map<std::string, std::string> wanted;  // entry name to diff id
   for (std::size_t i = 0; i < all_layers.size(); ++i) {
-    if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
+    if (is_missing(all_layers[i])) wanted.emplace(entry_names[i], all_layers[i]);
   }
   auto layers =
       co_await reader.run([archive = open, target = disk, wanted, limits = options.limits] {

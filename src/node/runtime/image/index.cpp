@@ -11,11 +11,6 @@ namespace {
 constexpr std::size_t kMinIdPrefix = 6;
 constexpr std::string_view kSha = "sha256:";
 
-bool is_hex(std::string_view s) {
-  return std::all_of(s.begin(), s.end(),
-                     [](char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); });
-}
-
 // "busybox" of "HOST/library/busybox" and of "busybox"; "" when there is no short form.
 std::string familiar_name(const ImageReference& ref) {
   constexpr std::string_view kLibrary = "library/";
@@ -153,7 +148,7 @@ const ImageRecord* ImageIndex::find(std::string_view text,
   }
   std::string_view prefix = text;
   if (prefix.starts_with(kSha)) prefix.remove_prefix(kSha.size());
-  if (prefix.size() < kMinIdPrefix || !is_hex(prefix)) return nullptr;
+  if (prefix.size() < kMinIdPrefix) return nullptr;
   const ImageRecord* found = nullptr;
   for (const auto& [id, r] : images) {
     if (!std::string_view(id).substr(kSha.size()).starts_with(prefix)) continue;
@@ -193,14 +188,10 @@ std::vector<std::string> ImageIndex::drop_unused_layers(const std::set<std::stri
   std::set<std::string> used = keep;
   for (const auto& [id, r] : images) used.insert(r.layers.begin(), r.layers.end());
   std::vector<std::string> dropped;
-  for (auto it = layers.begin(); it != layers.end();) {
-    if (used.contains(it->first)) {
-      ++it;
-    } else {
-      dropped.push_back(it->first);
-      it = layers.erase(it);
-    }
+  for (const auto& [id, size] : layers) {
+    if (!used.contains(id)) dropped.push_back(id);
   }
+  for (const std::string& id : dropped) layers.erase(id);
   return dropped;
 }
 

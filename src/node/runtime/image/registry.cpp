@@ -182,7 +182,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   co_return std::move(response);
 }
 
-// Loopback registries may use plain HTTP. Others must be configured for it explicitly.
+// Loopback registries may use plain HTTP. Others need an endpoint that says so.
 Task<Result<void>> Repository::choose_scheme() {
   if (!settings_.endpoint.empty()) {
     base_ = settings_.endpoint;
@@ -191,8 +191,8 @@ Task<Result<void>> Repository::choose_scheme() {
   // Docker Hub's registry host differs from the host in image names.
   const std::string host = ref_.registry == "docker.io" ? "registry-1.docker.io" : ref_.registry;
   const std::string secure = "https://" + host, plain = "http://" + host;
-  if (settings_.plain_http || !is_loopback_registry(ref_.registry)) {
-    base_ = settings_.plain_http ? plain : secure;
+  if (!is_loopback_registry(ref_.registry)) {
+    base_ = secure;
     co_return Result<void>{};
   }
   http::Headers none;

@@ -96,8 +96,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
   CompressedLayerRetention compressed_layer_retention() const;
-  // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
-  std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
+  // Whether the layer has to be unpacked: it is absent, or verify_layers() found it damaged.
+  bool is_missing(const std::string& id) const;
   // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from
   // the same repository, or of one that the pull's credential may use.
   bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;

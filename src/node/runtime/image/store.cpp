@@ -59,20 +59,14 @@ Task<void> ImageStore::State::remove_trees(std::vector<std::string> paths) {
     });
 }
 
-std::vector<std::string> ImageStore::State::missing_layers(
-    const std::vector<std::string>& diff_ids) const {
-  std::vector<std::string> missing;
-  for (const auto& id : diff_ids) {
-    const bool present = index.layers.contains(id) || unpacked.contains(id);
-    if (!present || damaged.contains(id)) missing.push_back(id);
-  }
-  return missing;
+bool ImageStore::State::is_missing(const std::string& id) const {
+  return damaged.contains(id) || (!index.layers.contains(id) && !unpacked.contains(id));
 }
 
 Task<void> ImageStore::State::verify_layers(std::vector<std::string> diff_ids, LayerCheck check) {
   const auto self = shared_from_this();
   std::set<std::string> ids(diff_ids.begin(), diff_ids.end());
-  for (const auto& id : missing_layers(diff_ids)) ids.erase(id);
+  std::erase_if(ids, [this](const std::string& id) { return is_missing(id); });
   std::set<std::string> found = co_await layer_threads().run([target = disk, ids, check] {
     std::set<std::string> failed = ids;
     std::erase_if(failed, [&](const std::string& id) { return target.is_intact(id, check); });
@@ -444,10 +438,7 @@ Task<Result<int>> ImageStore::open_compressed(LayerDigests layer, std::string im
 
 Task<void> ImageStore::remove_compressed() {
   const auto state = state_;
-  co_await state->env.blocking->run([target = state->disk] {
-    target.remove_compressed();
-    return true;
-  });
+  co_await state->env.blocking->run([target = state->disk] { target.remove_compressed(); });
 }
 
 void ImageStore::set_in_use(std::function<bool(const std::string& image_id)> in_use) {

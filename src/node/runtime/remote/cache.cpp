@@ -248,7 +248,10 @@ Task<void> RemoteRuntime::rotate_logs() {
       const Result<bool> renamed = co_await env_.blocking->run(
           [&c, now = env_.clock->wall()] { return rotate_log(c, now); });
       Result<void> done = renamed ? Result<void>() : renamed.error();
-      if (renamed && *renamed) done = co_await reopen_log(c.id);
+      if (renamed && *renamed) {
+        const auto reopened = co_await client_.call_on("RuntimeService/ReopenContainerLog", c.id);
+        if (!reopened) done = reopened.error();
+      }
       if (!done && done.error().reason != kRuntimeUnreachable)
         log::warn("runtime", "failed to rotate a container log", {{"error", done.error()}});
     }

@@ -328,11 +328,6 @@ Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port
   co_return co_await open_port_stream(env_, &tasks_, reply.value, port);
 }
 
-Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
-  SKIFF_CO_CHECK(co_await client_.call_on("RuntimeService/ReopenContainerLog", id));
-  co_return Result<void>();
-}
-
 // Cgroups come first: they have more figures than the CRI, and eviction must work without an
 // answer.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {

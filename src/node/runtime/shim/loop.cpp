@@ -22,17 +22,13 @@ std::int64_t monotonic_nanoseconds() noexcept { return read_clock(CLOCK_MONOTONI
 
 Loop::Loop() : epoll_(::epoll_create1(EPOLL_CLOEXEC)) {}
 
-void Loop::watch(int fd, Watcher& watcher, bool writable) {
-  epoll_event event{};
-  event.events = writable ? EPOLLIN | EPOLLOUT : EPOLLIN;
-  event.data.ptr = &watcher;
+void Loop::watch(int fd, Watcher& watcher) {
+  epoll_event event{EPOLLIN, {.ptr = &watcher}};
   ::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, fd, &event);
 }
 
 void Loop::change(int fd, Watcher& watcher, bool writable) {
-  epoll_event event{};
-  event.events = writable ? EPOLLIN | EPOLLOUT : EPOLLIN;
-  event.data.ptr = &watcher;
+  epoll_event event{writable ? EPOLLIN | EPOLLOUT : EPOLLIN, {.ptr = &watcher}};
   ::epoll_ctl(epoll_.get(), EPOLL_CTL_MOD, fd, &event);
 }
 

@@ -71,8 +71,6 @@ Shim::Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directo
       signals_(std::move(signals)),
       pause_(pause),
       directory_(std::move(directory)),
-      on_connect_(*this),
-      on_signal_(*this),
       connect_deadline_(monotonic_nanoseconds() + connect_timeout) {
   loop_.watch(listener_.get(), on_connect_);
   loop_.watch(signals_.get(), on_signal_);
@@ -168,14 +166,12 @@ void Shim::reap() {
       pause_ = 0;
       continue;
     }
-    auto c = std::find_if(containers_.begin(), containers_.end(),
-                          [pid](const Container& other) { return other.pid == pid; });
+    const auto c = std::ranges::find(containers_, pid, &Container::pid);
     if (c != containers_.end()) {
       handle_exit(*c, status);
       continue;
     }
-    auto e = std::find_if(execs_.begin(), execs_.end(),
-                          [pid](const Exec& other) { return other.pid == pid; });
+    const auto e = std::ranges::find(execs_, pid, &Exec::pid);
     if (e != execs_.end()) handle_exit(*e, status);
   }
 }
@@ -183,7 +179,8 @@ void Shim::reap() {
 void Shim::signal(Client& client, const Message& m) {
   const auto number = static_cast<int>(m.number(Tag::signal));
   if (m.has(Tag::exec)) {
-    if (const Exec* e = find_exec(m.text(Tag::exec))) signal_exec(*e, number);
+    const auto e = std::ranges::find(execs_, m.text(Tag::exec), &Exec::id);
+    if (e != execs_.end()) signal_exec(*e, number);
   } else if (const Container* c = find(m.text(Tag::container))) {
     if (c->state != State::exited && c->pid > 0) ::kill(c->pid, number);
   }
@@ -320,13 +317,6 @@ std::int64_t Shim::next_deadline() const {
 Container* Shim::find(std::string_view id) {
   for (auto& c : containers_) {
     if (c.id == id) return &c;
-  }
-  return nullptr;
-}
-
-Exec* Shim::find_exec(std::string_view id) {
-  for (auto& e : execs_) {
-    if (e.id == id) return &e;
   }
   return nullptr;
 }

@@ -35,7 +35,7 @@ class Watcher {
 class Loop {
  public:
   Loop();
-  void watch(int fd, Watcher& watcher, bool writable = false);
+  void watch(int fd, Watcher& watcher);
   void change(int fd, Watcher& watcher, bool writable);
   void forget(int fd);
   // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: no limit).
@@ -85,7 +85,6 @@ class Report final : public Watcher {
   int fd() const noexcept { return fd_.get(); }
 
  private:
-  void receive_terminal(UniqueFd master);
   Shim& shim_;
   UniqueFd fd_;
   Container* container_;
@@ -104,7 +103,6 @@ class Output final : public Watcher {
   void drain();
   bool read_some();  // false at EOF, or if the read would block
   void close();
-  bool open() const noexcept { return static_cast<bool>(fd_); }
   int fd() const noexcept { return fd_.get(); }
   std::vector<UniqueFd> sinks;  // attached readers
 
@@ -178,17 +176,12 @@ class Shim {
   void launch_failed(Container* container, Exec* exec, const std::string& reason);
 
  private:
-  class Listener final : public Watcher {
+  class Callback final : public Watcher {
    public:
-    explicit Listener(Shim& shim) : shim_(shim) {}
-    void ready() override { shim_.accept(); }
+    Callback(Shim& shim, void (Shim::*call)()) : shim_(shim), call_(call) {}
+    void ready() override { (shim_.*call_)(); }
     Shim& shim_;
-  };
-  class Signals final : public Watcher {
-   public:
-    explicit Signals(Shim& shim) : shim_(shim) {}
-    void ready() override { shim_.reap(); }
-    Shim& shim_;
+    void (Shim::*call_)();
   };
 
   void start(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
@@ -217,15 +210,14 @@ class Shim {
   // Once all processes have exited: kills the pause process, removes the socket and returns true.
   bool try_finish_shutdown();
   Container* find(std::string_view id);
-  Exec* find_exec(std::string_view id);
 
   Loop loop_;
   UniqueFd listener_;
   UniqueFd signals_;
   pid_t pause_;
   std::string directory_;
-  Listener on_connect_;
-  Signals on_signal_;
+  Callback on_connect_{*this, &Shim::accept};
+  Callback on_signal_{*this, &Shim::reap};
   std::list<Container> containers_;
   std::list<Exec> execs_;
   std::list<Client> clients_;

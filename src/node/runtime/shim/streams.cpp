@@ -65,7 +65,8 @@ void Report::drain(bool exited) {
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN && !exited) return;
     if (n <= 0) break;
-    if (!passed.empty()) receive_terminal(std::move(passed.front()));
+    if (!passed.empty())
+      (exec_ ? exec_->terminal : container_->terminal) = std::move(passed.front());
     if (buffer[0] == StepRunner::about_to_exec && n == 1) {
       about_to_exec_ = true;
     } else if (buffer[0] != StepRunner::terminal_message) {
@@ -84,14 +85,6 @@ void Report::drain(bool exited) {
   }
   std::string reason = std::move(failure_);
   shim_.launch_failed(container_, exec_, reason);
-}
-
-void Report::receive_terminal(UniqueFd master) {
-  if (exec_) {
-    exec_->terminal = std::move(master);
-  } else {
-    container_->terminal = std::move(master);
-  }
 }
 
 }  // namespace skiff::runtime::shim
