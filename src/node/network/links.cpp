@@ -82,16 +82,13 @@ bool has_route(const std::vector<RouteEntry>& routes, const Prefix& range) {
 // Removes the addresses of a former pod CIDR only if no pod can still use one as its gateway.
 Result<void> sync_addresses(netlink::Route& route, int link, const std::vector<Prefix>& wanted,
                             bool have_pods) {
-  const auto is_in = [](const Prefix& prefix, const std::vector<Prefix>& list) {
-    return std::find(list.begin(), list.end(), prefix) != list.end();
-  };
   SKIFF_TRY(const auto present, route.addresses(link));
   for (const Prefix& prefix : wanted) {
-    if (!is_in(prefix, present)) SKIFF_CHECK(route.add_address(link, prefix));
+    if (std::ranges::count(present, prefix) == 0) SKIFF_CHECK(route.add_address(link, prefix));
   }
   for (const auto& prefix : present) {
-    if (have_pods || prefix.address.v6_link_local() || is_in(prefix, wanted)) continue;
-    SKIFF_CHECK(route.delete_address(link, prefix));
+    if (have_pods || prefix.address.v6_link_local()) continue;
+    if (std::ranges::count(wanted, prefix) == 0) SKIFF_CHECK(route.delete_address(link, prefix));
   }
   return {};
 }
@@ -150,8 +147,8 @@ std::vector<Prefix> cluster_ranges(const Options& options, const Ranges& pod_cid
 
 // Succeeds if the kernel has no IPv6.
 Result<void> write_ipv6_sysctl(const std::string& link, const char* name, const char* value) {
-  const auto done = netlink::write_sysctl(fmt::format("net/ipv6/conf/{}/{}", link, name), value);
-  return done || done.error().code == Code::not_found ? Result<void>() : done;
+  return ignore_error(Code::not_found,
+                      netlink::write_sysctl(fmt::format("net/ipv6/conf/{}/{}", link, name), value));
 }
 
 // Makes the host's end of a veth pair a port of the bridge.

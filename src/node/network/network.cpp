@@ -405,12 +405,9 @@ bool Network::is_attached(const std::string& sandbox_id) const {
 
 Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> live) {
   const auto state = state_;
-  std::vector<std::string> stale;
-  for (const auto& [id, address] : state->pods) {
-    if (!live.contains(id)) stale.push_back(id);
-  }
-  for (const auto& id : stale) {
-    SKIFF_CO_CHECK(co_await detach(id));
+  const std::vector<Attachment> attached = attachments();
+  for (const Attachment& pod : attached) {
+    if (!live.contains(pod.sandbox_id)) SKIFF_CO_CHECK(co_await detach(pod.sandbox_id));
   }
   co_return attachments();
 }

@@ -68,8 +68,7 @@ std::optional<int> link_to(const IpAddress& address, const KernelState& kernel,
   const LinkAddress* best = nullptr;
   bool has_neighbors = false;
   for (const LinkAddress& a : kernel.addresses) {
-    const auto link = std::find_if(kernel.links.begin(), kernel.links.end(),
-                                   [&](const netlink::Link& l) { return l.index == a.link; });
+    const auto link = std::ranges::find(kernel.links, a.link, &netlink::Link::index);
     if (link == kernel.links.end() || !link->up || link->name == bridge) continue;
     if (a.prefix.address.loopback()) continue;
     if (!a.prefix.contains(address)) continue;
@@ -80,11 +79,6 @@ std::optional<int> link_to(const IpAddress& address, const KernelState& kernel,
   }
   if (!has_neighbors) return std::nullopt;
   return best->link;
-}
-
-bool has_address(const KernelState& kernel, const IpAddress& address) {
-  return std::any_of(kernel.addresses.begin(), kernel.addresses.end(),
-                     [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
 bool is_routable(const IpAddress& ip) { return !ip.loopback() && !ip.v6_link_local(); }
@@ -101,6 +95,10 @@ int link_of(const KernelState& kernel, const IpAddress& address) {
   const auto found = std::ranges::find_if(
       kernel.addresses, [&](const LinkAddress& a) { return a.prefix.address == address; });
   return found == kernel.addresses.end() ? 0 : found->link;
+}
+
+bool has_address(const KernelState& kernel, const IpAddress& address) {
+  return link_of(kernel, address) != 0;
 }
 
 // Whether the kernel sends from a node IP on `link`. It chooses the first IPv4 address, but any

@@ -82,11 +82,9 @@ Result<std::string> read_other_addresses(const netlink::IpAddress& node_ip) {
 }
 
 Result<void> remove_routes(netlink::Route& route, const RouteChanges& changes) {
-  for (const netlink::RouteEntry& r : changes.remove) {
-    const Result<void> removed = route.delete_route(r);
-    // Deleting a link deletes its routes.
-    if (!removed && removed.error().code != Code::not_found) return removed.error();
-  }
+  // Deleting a link deletes its routes.
+  for (const netlink::RouteEntry& r : changes.remove)
+    SKIFF_CHECK(ignore_error(Code::not_found, route.delete_route(r)));
   return {};
 }
 
