@@ -26,12 +26,8 @@ namespace skiff::sys {
 namespace {
 
 Finding finding(std::string what, int error, std::string success_detail, std::string advice) {
-  Finding f;
-  f.what = std::move(what);
-  f.ok = error == 0;
-  f.detail = f.ok ? std::move(success_detail) : std::string(error_text(error));
-  if (!f.ok) f.advice = std::move(advice);
-  return f;
+  if (error == 0) return {std::move(what), true, std::move(success_detail), ""};
+  return {std::move(what), false, error_text(error), std::move(advice)};
 }
 
 Finding check_namespaces() {
@@ -67,16 +63,19 @@ int try_overlay(const char* directory, const char* options) {
 
 std::string probe_options() { return overlay_options({"l"}, "u", "w"); }
 
-int try_overlay_on_tmpfs(const char* options) {
+// Covers /tmp with a tmpfs, in a new mount namespace. Call in a child.
+int mount_private_tmp() {
   if (::unshare(CLONE_NEWNS) != 0) return errno;
   if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
-  if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
-  return try_overlay("/tmp", options);
+  return ::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0 ? errno : 0;
 }
 
 Finding check_overlay() {
   const std::string options = probe_options();
-  const int error = run_in_child([&] { return try_overlay_on_tmpfs(options.c_str()); });
+  const int error = run_in_child([&] {
+    const int failed = mount_private_tmp();
+    return failed ? failed : try_overlay("/tmp", options.c_str());
+  });
   return finding("overlayfs", error, "mounted and written to",
                  "each container gets a full copy of its image instead: slower starts, more disk; "
                  "load the overlay module, or use a data directory that overlayfs accepts");
@@ -86,9 +85,7 @@ Finding check_overlay() {
 // This tries that in a child's private mount namespace.
 bool can_mount_cgroups() {
   return run_in_child([] {
-           if (::unshare(CLONE_NEWNS) != 0) return errno;
-           if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
-           if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
+           if (const int failed = mount_private_tmp()) return failed;
            if (!mount_cgroup_hierarchies(real_system(), "/tmp/cgroup")) return EPERM;
            const auto mounted_layout = detect_cgroup_layout(real_system());
            const bool has_controllers = mounted_layout && mounted_layout->has("cpu") &&
@@ -100,18 +97,13 @@ bool can_mount_cgroups() {
 
 Finding check_cgroups() {
   auto layout = detect_cgroup_layout(real_system());
-  Finding f;
-  f.what = "cgroups";
-  if (!layout && can_mount_cgroups()) {
-    f.ok = true;
-    f.detail = "not mounted here (inside ip netns exec?); skiff mounts them for itself";
-    return f;
-  }
-  if (!layout) {
-    f.detail = layout.error().message;
-    f.advice = "resource limits and statistics are not available, and pods cannot run";
-    return f;
-  }
+  if (!layout && can_mount_cgroups())
+    return {"cgroups", true,
+            "not mounted here (inside ip netns exec?); skiff mounts them for itself", ""};
+  if (!layout)
+    return {"cgroups", false, layout.error().message,
+            "resource limits and statistics are not available, and pods cannot run"};
+  Finding f{"cgroups"};
   std::string missing;
   for (const char* c : {"cpu", "memory", "pids"}) {
     if (!layout->has(c)) missing += std::string(missing.empty() ? "" : ", ") + c;
@@ -163,15 +155,11 @@ Finding check_nftables() {
 Finding check_forwarding() {
   std::string text;
   int r = real_system().read_file("/proc/sys/net/ipv4/ip_forward", text);
-  bool on = r >= 0 && text.starts_with('1');
-  // skiff enables it if it is writable.
-  bool can_enable = on || ::access("/proc/sys/net/ipv4/ip_forward", W_OK) == 0;
-  Finding f;
-  f.what = "ip_forward";
-  f.ok = can_enable;
-  f.detail = on ? "on" : (can_enable ? "off; skiff enables it" : "off and not writable");
-  if (!can_enable) f.advice = "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1";
-  return f;
+  if (r >= 0 && text.starts_with('1')) return {"ip_forward", true, "on", ""};
+  if (::access("/proc/sys/net/ipv4/ip_forward", W_OK) == 0)
+    return {"ip_forward", true, "off; skiff enables it", ""};
+  return {"ip_forward", false, "off and not writable",
+          "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1"};
 }
 
 Finding check_kernel_version() {
