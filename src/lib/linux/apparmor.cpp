@@ -5,7 +5,6 @@
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/security.hpp"
-#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::sys {
 namespace {

@@ -1,7 +1,6 @@
 // Namespace pins, and parsers for mountinfo and uid_map.
 #include <fcntl.h>
 #include <linux/magic.h>
-#include <sched.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>

@@ -12,7 +12,6 @@
 #include <sstream>
 
 #include "skiff/lib/base/files.hpp"
-#include "skiff/lib/linux/system.hpp"
 
 namespace skiff::sys {
 namespace {

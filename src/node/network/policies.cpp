@@ -1,8 +1,6 @@
 // Enforces NetworkPolicies with nftables.
 #include "skiff/node/network/policies.hpp"
 
-#include <netinet/in.h>
-
 #include "policy_table.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/lib/base/backoff.hpp"

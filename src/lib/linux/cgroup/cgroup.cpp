@@ -1,5 +1,4 @@
 // Manages cgroups on v1 and v2 hierarchies.
-#include <linux/bpf.h>
 #include <signal.h>
 #include <unistd.h>
 

@@ -1,8 +1,6 @@
 // nftables rules: encodes their expressions as netlink attributes.
-#include <linux/netfilter.h>
 #include <linux/netfilter/nf_nat.h>
 #include <linux/netfilter/nf_tables.h>
-#include <net/if.h>
 
 #include "firewall/query.hpp"
 #include "skiff/lib/linux/nftables.hpp"

@@ -1,6 +1,5 @@
 // The on-disk state of a container.
 #include <fcntl.h>
-#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,7 +9,6 @@
 #include "cri/files.hpp"
 #include "cri/hooks.hpp"
 #include "image/layer_stack.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"

@@ -8,7 +8,6 @@
 #include "cri/codec.hpp"
 #include "cri/hooks.hpp"
 #include "cri/runtime_impl.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::runtime {

@@ -11,7 +11,6 @@
 #include "cri/files.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

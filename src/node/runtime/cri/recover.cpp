@@ -1,5 +1,4 @@
 // Finds and adopts the sandboxes and containers of an earlier run.
-#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,7 +9,6 @@
 #include "cri/shim_client.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

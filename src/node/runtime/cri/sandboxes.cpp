@@ -12,7 +12,6 @@
 #include "skiff/lib/linux/kernel.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,9 +1,6 @@
 #include "image/index.hpp"
 
-#include <algorithm>
-
 #include "skiff/api/record.hpp"
-#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -7,7 +7,6 @@
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 

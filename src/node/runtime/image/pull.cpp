@@ -15,7 +15,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
-#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {

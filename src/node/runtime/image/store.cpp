@@ -10,7 +10,6 @@
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
 #include "image/state.hpp"
-#include "skiff/lib/base/log.hpp"
 
 namespace skiff::runtime {
 namespace {

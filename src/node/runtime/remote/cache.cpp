@@ -9,7 +9,6 @@
 #include "remote/remote_runtime.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {

@@ -6,7 +6,6 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/node/runtime/images.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {

@@ -7,7 +7,6 @@
 #include "remote/streams.hpp"
 #include "remote/systemd_slices.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime::remote {
 namespace {
