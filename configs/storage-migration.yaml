@@ -1,4 +1,4 @@
-# Enables the StorageVersionMigration API (KEP-4192). See docs/guides/storage-version-migration.md.
+# Enables the StorageVersionMigration API (KEP-4192). See docs/guides/manifests-and-helm.md#crd-storage-version-migration.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
