@@ -2,10 +2,13 @@
 verbatim, in order, and must print what a following block marked <!-- output --> shows."""
 import pathlib
 import re
+import shutil
 import sys
 
 import pytest
 
+import sandbox
+import tools
 from common import ROOT, SKIFF, run, wait_for
 from machines import Machine, ShellUser, token_in
 
@@ -13,12 +16,18 @@ pytestmark = pytest.mark.isolated
 # The documents in which each person has commands, in the order of running them.
 DOCUMENTS = {
     "newcomer": "README",
-    **dict.fromkeys(["laptop", "box", "gap", "one", "two", "three"], "quick-starts"),
-    "developer": "dashboard local-clusters simulated-nodes save-and-clone",
-    "ci": "quick-starts ci",
-    "operator": """manifests-and-helm monitoring-and-logging authentication-and-authorization ingress networking
-        storage-version-migration secrets-encryption agent-nodes backup-and-restore history-and-undo admission-control""",
-    "agent": "agent-nodes",
+    "laptop": "laptop",
+    "box": "edge",
+    **dict.fromkeys(["one", "two", "three", "stopping", "surviving", "returning", "leaving"], "three-servers"),
+    "gap": "images-and-private-registries",
+    "developer": "local-clusters dashboard kubectl history-and-undo save-and-clone simulated-nodes",
+    "deployer": "images-and-private-registries manifests-and-helm networking ingress storage scheduling",
+    "ci": "ci",
+    "operator": """install-and-upgrade authentication-and-authorization agent-nodes monitoring-and-logging troubleshooting
+        upgrading certificates secrets-encryption kubernetes-versions backup-and-restore""",
+    "agent": "agent-nodes unattended-nodes",
+    "uninstalling": "install-and-upgrade",
+    **dict.fromkeys(["first", "joining", "member", "survivor"], "high-availability"),
     "vault": "secrets-encryption",
     "dual": "networking",
 }
@@ -47,6 +56,8 @@ def comparable(line):
 
 def missing_line(shown, printed):
     """Returns the first shown line that was not printed after the previous one. `...` stands for any text."""
+    if shown and not re.search(r"\w", shown):
+        return shown  # it would match anything
     rest = map(comparable, printed.splitlines())
     for line in shown.splitlines():
         pattern = ".*".join(re.escape(comparable(part)) for part in line.split("..."))
@@ -75,7 +86,7 @@ def test_shown_output_is_compared_without_what_varies():
     printed = "NAME  STATUS  AGE\nweb-7d9c5b6f4-xkcdq  Running  2m3s\nready in 1.2 s at 10.42.0.7:80\n"
     assert not missing_line("NAME STATUS AGE\nweb-bcdfghjk-2b4zz Running 5s\nready in 80 ms at 10.0.0.1:8", printed)
     assert not missing_line("...\nready in ...", printed)
-    for wrong in "web-7d9c5b6f4-xkcdq Pending 5s", "NAME STATUS", "ready in ...\nNAME STATUS AGE":
+    for wrong in "web-7d9c5b6f4-xkcdq Pending 5s", "NAME STATUS", "...", "ready in ...\nNAME STATUS AGE":
         assert missing_line(wrong, printed)
 
 
@@ -104,22 +115,55 @@ def test_help_shows_the_documented_maturity_of_each_feature():
         assert {"experimental" if "experimental" in text else "stable" for text in texts} == {documented[feature]}
 
 
-@pytest.mark.parametrize("uid", [pytest.param(0, marks=pytest.mark.full), 12345], ids=["root", "rootless"])
-def test_the_first_minute(uid):
+def shell_of(uid):
     user = ShellUser(uid)
     if uid and user.shell("unshare -Ur true || echo failed"):
         pytest.skip("this machine gives users no namespaces")
+    return user
+
+
+@pytest.mark.parametrize("uid", [pytest.param(0, marks=pytest.mark.full), 12345], ids=["root", "rootless"])
+def test_the_first_minute(uid):
+    user = shell_of(uid)
     follow(user, "newcomer")
+    assert "No clusters" in user.shell("skiff ls")
+
+
+@pytest.mark.parametrize("uid", [pytest.param(0, marks=pytest.mark.full), 12345], ids=["root", "rootless"])
+def test_dev_run_serves_a_page_until_it_is_interrupted(uid):
+    user = shell_of(uid)
+    shutil.copy(ROOT / "dev", user.home)
+    user.shell(
+        """skiff up
+        set -m  # as on a terminal, the job gets a process group and accepts SIGINT
+        SKIFF=bin/skiff BROWSER=true ./dev run >log 2>&1 &
+        until grep -q '#key=' log; do kill -0 $!; sleep 0.1; done
+        curl http://$(grep -o '127.0.0.1:30080' log) | grep web-
+        kill -INT -- -$!
+        wait $! || true"""
+    )
+    assert user.shell("skiff ls -o name; kubectl get deployments -o name; skiff down >&2") == "default\n"
+
+
+@pytest.mark.full
+def test_the_site_builds_and_needs_no_network(tmp_path):
+    with tools.lock("mkdocs"), sandbox.online():
+        run(ROOT / "docs/site/build", "--site-dir", tmp_path, timeout=None)
+    assert "skiff up" in (tmp_path / "tutorials/laptop.html").read_text()
+    for page in tmp_path.rglob("*.html"):
+        assert not re.search(r'<(script|link|img)[^>]* (src|href)="(https?:)?//|"mermaid"', page.read_text()), page
+
+
+@pytest.mark.full
+def test_the_laptop_tutorial():
+    user = ShellUser()
+    follow(user, "laptop")
     assert "No clusters" in user.shell("skiff ls")
 
 
 @pytest.mark.full
 def test_the_guides_to_local_clusters():
-    user = ShellUser()
-    follow(user, "laptop")
-    user.shell(
-        "skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml"
-    )
+    user = shell_of(12345)
     follow(user, "developer", {"--sim-nodes 1000": "--sim-nodes 20"})  # 1000 take a minute of a busy machine
     user.shell("skiff down --all")
 
@@ -132,42 +176,74 @@ def test_the_commands_for_ci():
 
 
 @pytest.mark.full
-def test_one_server_and_then_an_air_gapped_one():
+def test_the_edge_tutorial():
     machine = Machine("box")
-    without_kubectl = "kubectl() { echo kubectl is not installed >&2; return 127; }\n"
-    output = follow(machine, "box", prelude=without_kubectl)["quick-starts"]
-    assert " Ready " in output and "1 node, 1 ready" in output
-    wait_for("the file to be applied", lambda: "web.yaml" in machine.shell("skiff status"))
-    machine.shell("kubectl rollout status deployment/web --timeout=30s")
-    machine.shell("skiff uninstall; export -n KUBECONFIG")
+    follow(machine, "box", prelude="kubectl() { echo kubectl is not installed >&2; return 127; }\n")
+    wait_for("the end of the last shim", lambda: not machine.shims())
 
+
+@pytest.mark.full
+def test_an_air_gapped_server():
+    machine = Machine("box")
     machine.shell("docker save shop:1.0 > shop.tar")
     follow(machine, "gap")
     machine.shell("skiff uninstall")
 
 
 @pytest.mark.full
+def test_the_guides_to_workloads():
+    machine = Machine("box")
+    guide = (ROOT / "docs/guides/images-and-private-registries.md").read_text()
+    (machine.home / "registries.yaml").write_text(re.search(r"^```yaml\n(.*?)^```", guide, re.M | re.S)[1])
+    machine.shell(
+        """install -D registries.yaml /etc/skiff/registries.yaml  # skiff does not start if it is invalid
+        skiff install
+        export KUBECONFIG=/var/lib/skiff/kubeconfig"""
+    )
+    follow(machine, "deployer", {"ADDRESS": machine.ip})
+    assert "web.yaml" in machine.shell("skiff status || true"), "the manifest was not applied"
+    machine.shell("skiff uninstall")
+
+
+@pytest.mark.full
 def test_the_guides_for_operators():
     machine, joining = Machine("box"), Machine("agent")
-    machine.shell(
-        """skiff server --node-name box
-        export KUBECONFIG=/var/lib/skiff/kubeconfig
-        kubectl create namespace shop"""
-    )
-    output = follow(machine, "operator", {"ADDRESS": machine.ip})
-    assert "web.yaml" in machine.shell("skiff status"), "the manifest was not applied"
-    assert "home.snapshot.age" not in output["admission-control"]
+    output = follow(machine, "operator")
+    machine.shell("until kubectl get namespace shop; do sleep 0.1; done")
     follow(joining, "agent", {"SERVER": machine.ip, "TOKEN": token_in(output["agent-nodes"])})
     machine.api().wait_condition("node", "agent")
     machine.shell(
-        """mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
-        printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault
-        export PATH=$PATH:$HOME/bin"""
+        """skiff uninstall --keep-data
+        mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
+        printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault"""
     )
     follow(machine, "vault")
     assert "manually started" in machine.shell("skiff uninstall 2>&1 || true")
-    machine.shell("systemctl stop skiff; skiff uninstall")
+    machine.shell("systemctl stop skiff; skiff install; kubectl get namespace shop")
+    follow(machine, "uninstalling")
     wait_for("the end of the last shim", lambda: not machine.shims())
+
+
+@pytest.mark.full
+def test_the_guide_to_high_availability():
+    one, two, three = map(Machine, ["one", "two", "three"])
+    one.shell("skiff install; skiff kubectl create namespace kept")
+    token = token_in(follow(one, "first")["high-availability"])
+    for machine in two, three:
+        machine.shell("export SKIFF_RAFT_ELECTION_TIMEOUT=5s")  # so that the first stays the leader, as shown
+        follow(machine, "joining", {"FIRST": one.ip, "TOKEN": token})
+    one.shell("until skiff status | grep '^three .* voter'; do sleep 0.1; done")
+    follow(three, "member")
+    for machine in one, two:
+        machine.shell("systemctl stop skiff")
+    follow(three, "survivor")
+    three.shell("until skiff kubectl label --overwrite namespace kept a=b; do sleep 0.1; done")
+    # As "Rejoin a server" says.
+    one.shell(
+        f"""systemctl stop skiff; mkdir old; (cd /var/lib/skiff; mv raft server.json state.db* node.json pki ~/old)
+        sed -i /cluster-init/d /etc/skiff.yaml; skiff install -- {three.join_flags()}
+        skiff kubectl get namespace kept"""
+    )
 
 
 @pytest.mark.full
@@ -198,7 +274,11 @@ def test_the_ci_jobs():
 @pytest.mark.full
 def test_three_servers():
     one, two, three = map(Machine, ["one", "two", "three"])
-    joining = {"FIRST": one.ip, "TOKEN": token_in(follow(one, "one")["quick-starts"])}
+    joining = {"FIRST": one.ip, "TOKEN": token_in(follow(one, "one")["three-servers"])}
     follow(two, "two", joining)
-    status = follow(three, "three", joining)["quick-starts"]
-    assert "one " in status and "two " in status and "three " in status
+    assert "3 nodes, 3 ready" in follow(three, "three", joining)["three-servers"]
+    follow(one, "stopping")
+    follow(three, "surviving")
+    follow(one, "returning")
+    for machine in one, two, three:
+        follow(machine, "leaving")
