@@ -54,6 +54,7 @@ def known_flags():
 
 def commands(text):
     """Lines of code blocks that call skiff, with what is behind a pipe or a comment cut off."""
+    text = re.sub(r"^<!-- output -->\n```.*?^```", "", text, flags=re.M | re.S)
     for block in re.findall(r"^```[^\n]*\n(.*?)^```", text, flags=re.M | re.S):
         for line in block.replace("\\\n", " ").splitlines():
             for found in re.finditer(r"(?:^|[|;&(]|sudo|- )\s*(?:build/)?skiff ([a-z][^|;&#)]*)", line):
@@ -115,8 +116,8 @@ def missing_difference_tests(tests):
 
 
 def wrong_translations(flags):
-    """docs/migrating-from-k3s.md: what is called the same, and the right columns of its tables."""
-    text = (ROOT / "docs/migrating-from-k3s.md").read_text()
+    """docs/reference/k3s.md: what is called the same, and the right columns of its tables."""
+    text = (ROOT / "docs/reference/k3s.md").read_text()
     same = text[text.index("These flags have the same name") : text.index("These flags differ:")]
     right = " ".join(line.split("|")[2] for line in text.splitlines() if line.startswith("|"))
     known = set().union(*flags.values())
@@ -159,7 +160,7 @@ def commands_outside_dev():
 def main():
     flags = known_flags()
     tests = known_tests()
-    breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
+    breaches = list(uncounted_metrics()) + ["docs/reference/k3s.md: " + what for what in wrong_translations(flags)]
     breaches += missing_security_tests(tests) + missing_difference_tests(tests) + uncompiled_example()
     breaches += commands_outside_dev()
     for path in documents():

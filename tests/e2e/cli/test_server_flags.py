@@ -61,7 +61,7 @@ def test_a_plausible_but_wrong_value_is_refused(flag):
 
 
 def test_each_flag_of_k3s_exists_or_gets_the_advice_of_the_guide():
-    guide = (ROOT / "docs/migrating-from-k3s.md").read_text()
+    guide = (ROOT / "docs/reference/k3s.md").read_text()
     same, table = re.search(r"These flags have the same name(.*)These flags differ:(.*?)\n## ", guide, re.S).groups()
     server, agent = Server(), Agent()
     own = set(re.findall(r"^  (?:-.,|   ) (--\S+)", run(*server.command_line("--help")).stdout, re.M))
