@@ -146,7 +146,7 @@ def test_wiped_first_server_is_reported_on_both_sides(cluster):
 def test_join_secrets_are_rotated_and_revoked(cluster, spare):
     a, b, c = cluster
     agent = cluster.add(Agent, "agent")
-    guide = (ROOT / "docs/guides/install-and-upgrade.md").read_text()
+    guide = (ROOT / "docs/guides/agent-nodes.md").read_text()
     rotate, revoke = re.findall(r"^<!-- run by: e2e.administration -->\n```\n(.*?)^```", guide, re.M | re.S)
     new, new_agent = re.findall(r"--new-token (\S+)", rotate)
     derived = [f"{name}.{stored_token(b, name, 'token-secret')}" for name in ("server", "agents")]
