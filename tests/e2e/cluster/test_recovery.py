@@ -116,9 +116,8 @@ def reset_on_a_server_that_is_behind(cluster):
     lost, lost_pod = revision(b), set(agent.shims()) - before
     b.kill()
     c.kill()
-    reset, start = commands(section("Recover from quorum loss"))
-    run(*a.command_line(*reset[2:]))
-    check_expired(a.start(*start[2:]), lost)
+    run(*a.command_line("--cluster-reset"))
+    check_expired(a.start(), lost)
     create_eventually(a, PODS, demo_pod("new", nodeName="d"))
     rejoin(cluster, b, c)
     a.api.wait_phase("new", "Running")

@@ -35,6 +35,7 @@ case "$1" in
     cmp -s {home}/broken ${{command%% *}} && exit 1
     cmp -s {home}/silent ${{command%% *}} && command="sleep 1000"
     setsid $command >>{home}/log 2>&1 & echo $! >$pid ;;
+  start) [ -f $pid ] || exec "$0" restart ;;
   try-restart) [ ! -f $pid ] || exec "$0" restart ;;
   show) grep ^ExecStart= $unit ;;
   stop) [ "$2" != skiff ] || stop; true ;;
@@ -78,10 +79,11 @@ leave_running() {
   done
 }
 skiff() {
-  case "$1 $2" in
+  case "$*" in
+    server*--cluster-reset) command skiff "$@" ;;
     open*) sign='#key=' run_briefly "$@" --no-browser ;;
     fork*) sign=kubeconfig run_briefly "$@" ;;
-    "server "|"server --"*|"agent --"*) leave_running "$@" ;;
+    server|"server --"*|"agent --"*) leave_running "$@" ;;
     *) command skiff "$@" ;;
   esac
 }
