@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Joins `skiff agent --kubeconfig` to upstream's control plane, as docs/guides/join-another-cluster.md says.
+"""Joins `skiff agent --kubeconfig` to upstream's control plane, as docs/guides/upstream-components.md says.
 
     kubeadm_node.py DIR      DIR has the programs of conda-forge's kubernetes-server, kubernetes-node, etcd and coredns
 
@@ -34,7 +34,7 @@ from kubeconfig_agent import (
 from manifests import busybox_pod, manifest
 
 PROGRAMS = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else sys.exit(__doc__)).resolve()
-GUIDE = (ROOT / "docs/guides/join-another-cluster.md").read_text()
+GUIDE = (ROOT / "docs/guides/upstream-components.md").read_text()
 ETC = pathlib.Path("/etc/kubernetes")
 CA = ETC / "pki/ca.crt"
 DRIVER = "disk.test"

@@ -41,7 +41,7 @@ def agent(cluster, server):
     """It has joined as the guide says, and runs the pod "box". What it has watched is checked at the end."""
     agent, token = cluster.add(Agent, "b"), new_token(server, "--agent").rpartition("::")[2]
     server.kubectl("create", "ingress", "web", "--rule=/*=web:80")
-    recipe = (ROOT / "docs/guides/join-another-cluster.md").read_text().split("```")[1]
+    recipe = (ROOT / "docs/guides/upstream-components.md").read_text().split("```")[1]
     recipe = recipe.replace("SERVER", server.ip).replace("$(kubeadm token create)", token)
     recipe = recipe.replace("/etc/kubernetes", str(server.data))
     run("sh", "-ec", f"PATH='{tools.kubectl().parent}':$PATH" + recipe, cwd=agent.files)
