@@ -138,7 +138,7 @@ def test_dev_run_serves_a_page_until_it_is_interrupted(uid):
         set -m  # as on a terminal, the job gets a process group and accepts SIGINT
         SKIFF=bin/skiff BROWSER=true ./dev run >log 2>&1 &
         until grep -q '#key=' log; do kill -0 $!; sleep 0.1; done
-        curl http://$(grep -o '127.0.0.1:30080' log) | grep web-
+        curl $(grep -o 'http://127.0.0.1:30080' log) | grep web-
         kill -INT -- -$!
         wait $! || true"""
     )

@@ -1,5 +1,5 @@
-"""The container image is a local cluster, as docs/quick-starts.md says. The engine is Podman, and in `./dev vm container_image`,
-Docker."""
+"""The container image is a local cluster, as docs/guides/docker.md says. The engine is Podman, and in
+`./dev vm container_image`, Docker."""
 import http.client
 import json
 import os
@@ -83,8 +83,8 @@ def wait_for_links(engine, name="skiff", count=1):
     return wait_for("the dashboard's link", links, pause=1)[-1]
 
 
-def run_quick_start(engine):
-    text = (ROOT / "docs/quick-starts.md").read_text().replace("\\\n", "")
+def run_as_documented(engine):
+    text = (ROOT / "docs/guides/docker.md").read_text().replace("\\\n", "")
     engine(f"{RUN} -p 127.0.0.1:30080:30080 " + re.search(r"^docker run (.*)", text, re.M)[1])
     wait_for_links(engine)
 
@@ -107,7 +107,7 @@ def wait_for_demo(api):
 
 @pytest.fixture(scope="module")
 def api(engine):
-    run_quick_start(engine)
+    run_as_documented(engine)
     api = connect(engine, "skiff")
     api.create(deployment("web"), service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort"))
     start_pods(api, pod_with("client", host_path("/mnt/data", type="DirectoryOrCreate")))
@@ -227,7 +227,7 @@ def test_it_stops_gracefully_and_outlives_its_container(engine, api):
     wait_for_links(engine, count=count + 1)
     engine("kill skiff")
     engine("rm --force --volumes skiff")
-    run_quick_start(engine)
+    run_as_documented(engine)
     wait_exec(api, "client")
     wait_for_demo(api)
 
