@@ -189,11 +189,6 @@ Task<Result<std::string>> CsiVolumes::publish_inline(PodPtr pod, corev1::Volume 
   mount->checkpoint.name = name;
   mount->checkpoint.driver = csi.driver();
   mount->checkpoint.handle = "csi-" + pki::sha256_hex(pod->uid() + name);
-  // Earlier releases chose other handles.
-  const std::vector<CsiCheckpoint> earlier = co_await env_.blocking->run(
-      [root = options_.root_dir, uid = pod->uid()] { return read_csi_checkpoints(root, uid); });
-  for (const CsiCheckpoint& r : earlier)
-    if (r.ephemeral && r.name == name) mount->checkpoint.handle = r.handle;
   mount->checkpoint.ephemeral = true;
   mount->volume.handle = mount->checkpoint.handle;
   mount->volume.volume_context = to_strings(csi.volume_attributes());
