@@ -1,6 +1,6 @@
 // Parses KubeletConfiguration files.
 #include "common/api_types.hpp"
-#include "common/duration_field.hpp"
+#include "common/config_fields.hpp"
 #include "node/pressure.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
@@ -11,10 +11,6 @@
 
 namespace skiff::kubelet {
 namespace {
-
-Error field_error(std::string_view field, const std::string& reason) {
-  return {Code::bad_request, std::string(field) + ": " + reason};
-}
 
 Result<std::int64_t> integer_in_range(std::string_view field, const Value& value,
                                       std::int64_t minimum, std::int64_t maximum) {

@@ -437,11 +437,11 @@ class Kubelet::Impl {
   }
 
   Task<std::set<std::string>> pods_with_leftovers() {
-    const std::vector<std::string> with_volumes = co_await volumes_.pods_with_directories();
-    std::set<std::string> uids = co_await env_.blocking->run(
+    std::set<std::string> uids = co_await volumes_.pods_with_directories();
+    const std::vector<std::string> ended = co_await env_.blocking->run(
         [&root = options_.root_dir] { return pods_with_terminal_state(root); });
-    uids.insert(with_volumes.begin(), with_volumes.end());
-    for (const std::string& uid : dra_.pods()) uids.insert(uid);
+    uids.insert(ended.begin(), ended.end());
+    uids.merge(dra_.pods());
     for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
     co_return uids;
   }

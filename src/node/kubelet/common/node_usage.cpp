@@ -22,18 +22,20 @@ std::uint64_t number_at(std::string_view text) {
   return value;
 }
 
-// "MemTotal:       24113852 kB", in bytes.
-std::uint64_t bytes_of(std::string_view meminfo, std::string_view name) {
-  std::size_t at = meminfo.find(name);
-  while (at != std::string_view::npos && at != 0 && meminfo[at - 1] != '\n') {
-    at = meminfo.find(name, at + 1);
+}  // namespace
+
+std::uint64_t memory_field(std::string_view text, std::string_view name) {
+  for (const std::string_view line : split_nonempty(text, "\n")) {
+    const auto fields = split_nonempty(line, " \t");
+    if (fields.size() != 3 || fields[0] != name) continue;
+    return parse_integer<std::uint64_t>(fields[1]).value_or(0) * 1024;
   }
-  if (at == std::string_view::npos) return 0;
-  const std::string_view rest = meminfo.substr(at + name.size());
-  return number_at(rest.substr(0, rest.find('\n'))) * 1024;
+  return 0;
 }
 
-}  // namespace
+std::int64_t physical_memory_bytes() {
+  return static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
+}
 
 NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
                            std::string_view loadavg, std::uint64_t ticks) {
@@ -48,12 +50,12 @@ NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
     if (column != 3 && column != 4) busy += amount;
   }
   u.cpu_nanoseconds = ticks == 0 ? 0 : busy * (1'000'000'000 / ticks);
-  u.memory_total = bytes_of(meminfo, "MemTotal:");
-  u.memory_available = bytes_of(meminfo, "MemAvailable:");
-  u.memory_used = u.memory_total - std::min(u.memory_total, bytes_of(meminfo, "MemFree:"));
-  u.memory_rss = bytes_of(meminfo, "AnonPages:");
-  u.swap_total = bytes_of(meminfo, "SwapTotal:");
-  u.swap_used = u.swap_total - std::min(u.swap_total, bytes_of(meminfo, "SwapFree:"));
+  u.memory_total = memory_field(meminfo, "MemTotal:");
+  u.memory_available = memory_field(meminfo, "MemAvailable:");
+  u.memory_used = u.memory_total - std::min(u.memory_total, memory_field(meminfo, "MemFree:"));
+  u.memory_rss = memory_field(meminfo, "AnonPages:");
+  u.swap_total = memory_field(meminfo, "SwapTotal:");
+  u.swap_used = u.swap_total - std::min(u.swap_total, memory_field(meminfo, "SwapFree:"));
   // 0.20 0.18 0.12 1/80 11206
   if (const std::size_t slash = loadavg.find('/'); slash != std::string_view::npos) {
     u.processes = number_at(loadavg.substr(slash));

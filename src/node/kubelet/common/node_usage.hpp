@@ -26,6 +26,10 @@ NodeUsage read_node_usage();
 NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
                            std::string_view loadavg, std::uint64_t ticks);
 
+// Reads a line such as "Pss:   812 kB" of a file in /proc, in bytes; 0 if there is none.
+std::uint64_t memory_field(std::string_view text, std::string_view name);
+std::int64_t physical_memory_bytes();
+
 struct InterfaceUsage {
   struct Direction {
     std::uint64_t bytes = 0;

@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <set>
 
-#include "common/duration_field.hpp"
+#include "common/config_fields.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/api/views/kubeletconfig.hpp"
@@ -19,15 +19,11 @@ using api::Value;
 
 constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 
-Error config_error(const std::string& field, const std::string& reason) {
-  return {Code::bad_request, field + ": " + reason};
-}
-
 Result<void> check_known(const std::string& field, const Value& value,
                          std::initializer_list<std::string_view> known) {
   for (const auto& [name, ignored] : value.members()) {
     if (std::find(known.begin(), known.end(), name) == known.end()) {
-      return config_error(field, "unknown field \"" + std::string(name) + "\"");
+      return field_error(field, "unknown field \"" + std::string(name) + "\"");
     }
   }
   return {};
@@ -42,17 +38,17 @@ Result<void> read_token_attributes(const std::string& field,
        "requiredServiceAccountAnnotationKeys", "optionalServiceAccountAnnotationKeys"}));
   out.token_audience = value.service_account_token_audience();
   if (out.token_audience.empty())
-    return config_error(field + ".serviceAccountTokenAudience", "is required");
+    return field_error(field + ".serviceAccountTokenAudience", "is required");
   if (!value.require_service_account().is_bool()) {
-    return config_error(field + ".requireServiceAccount", "is required");
+    return field_error(field + ".requireServiceAccount", "is required");
   }
   if (!out.api_version.ends_with("/v1")) {
-    return config_error(field, "is only supported for " + std::string(kGroup) + "v1");
+    return field_error(field, "is only supported for " + std::string(kGroup) + "v1");
   }
   out.requires_service_account = value.require_service_account().as_bool();
   const auto& cache_type = value.cache_type();
   if (cache_type != "ServiceAccount" && cache_type != "Token") {
-    return config_error(field + ".cacheType", "expected ServiceAccount or Token");
+    return field_error(field + ".cacheType", "expected ServiceAccount or Token");
   }
   out.cached_by_token = cache_type == "Token";
   for (const bool required : {true, false}) {
@@ -62,10 +58,10 @@ Result<void> read_token_attributes(const std::string& field,
                                : value.optional_service_account_annotation_keys();
     for (const auto& key : keys) {
       if (out.annotations.emplace(key, required).second) continue;
-      return config_error(field + "." + name, "\"" + key + "\" is duplicated");
+      return field_error(field + "." + name, "\"" + key + "\" is duplicated");
     }
     if (required && !out.requires_service_account && !out.annotations.empty()) {
-      return config_error(field + "." + name, "needs requireServiceAccount");
+      return field_error(field + "." + name, "needs requireServiceAccount");
     }
   }
   return {};
@@ -76,11 +72,11 @@ Result<void> read_program(const std::string& field, api::kubeletconfigv1::Creden
   out.name = value.name();
   if (out.name.empty() || out.name == "." || out.name == ".." ||
       out.name.find_first_of("/ ") != std::string::npos) {
-    return config_error(field + ".name", "expected the name of a file in " + bin_dir);
+    return field_error(field + ".name", "expected the name of a file in " + bin_dir);
   }
   out.program = bin_dir + "/" + out.name;
   if (::access(out.program.c_str(), X_OK) != 0) {
-    return config_error(field + ".name", errno_error(errno, out.program).message);
+    return field_error(field + ".name", errno_error(errno, out.program).message);
   }
   out.arguments = api::to_vector(value.args());
   for (const auto variable : value.env()) {
@@ -101,11 +97,11 @@ Result<CredentialProvider> read_provider(const std::string& field,
   const std::set<std::string> versions = {"v1", "v1beta1", "v1alpha1"};
   if (!out.api_version.starts_with(kGroup) ||
       !versions.contains(out.api_version.substr(kGroup.size()))) {
-    return config_error(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
+    return field_error(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
   }
   out.match_images = api::to_vector(value.match_images());
   if (out.match_images.empty())
-    return config_error(field + ".matchImages", "at least one is required");
+    return field_error(field + ".matchImages", "at least one is required");
   SKIFF_TRY(out.default_cache_duration,
             parse_duration(field + ".defaultCacheDuration", value.default_cache_duration()));
   if (value.token_attributes().json().is_object()) {
@@ -141,7 +137,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     const auto& version = config.api_version();
     if (config.kind() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
-      return config_error(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
+      return field_error(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
     }
     std::size_t index = 0;
     for (const auto value : config.providers()) {
@@ -149,12 +145,12 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
       SKIFF_TRY(auto provider, annotate(read_provider(field, value, bin_dir), file));
       const auto same = [&](const CredentialProvider& p) { return p.name == provider.name; };
       if (std::any_of(out.begin(), out.end(), same)) {
-        return config_error(file, "duplicate provider name \"" + provider.name + "\"");
+        return field_error(file, "duplicate provider name \"" + provider.name + "\"");
       }
       out.push_back(std::move(provider));
     }
   }
-  if (out.empty()) return config_error(path, "providers: at least one is required");
+  if (out.empty()) return field_error(path, "providers: at least one is required");
   return out;
 }
 

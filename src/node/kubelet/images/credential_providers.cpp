@@ -1,6 +1,6 @@
 #include "images/credential_providers.hpp"
 
-#include "common/duration_field.hpp"
+#include "common/config_fields.hpp"
 #include "common/token.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
@@ -18,10 +18,7 @@ constexpr std::int64_t kTokenSeconds = 3600;
 // Joins the parts of a cache key with newlines.
 std::string key_of(std::initializer_list<std::string_view> parts) {
   std::string key;
-  for (const std::string_view part : parts) {
-    key += part;
-    key += '\n';
-  }
+  for (const std::string_view part : parts) key.append(part) += '\n';
   return key;
 }
 

@@ -4,6 +4,7 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::kubelet {
@@ -41,10 +42,9 @@ bool is_layer_path(std::string_view path) { return path.starts_with(kLayers); }
 
 Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, http::Request request,
                       http::Exchange* exchange) {
-  const std::string names = request.path.substr(kLayers.size());
-  const std::size_t slash = std::min(names.find('/'), names.size());
-  runtime::LayerDigests layer{names.substr(0, slash),
-                              names.substr(std::min(slash + 1, names.size()))};
+  std::string_view digest = std::string_view(request.path).substr(kLayers.size());
+  const std::string_view diff_id = next_token(digest, '/');
+  runtime::LayerDigests layer{std::string(diff_id), std::string(digest)};
   runtime::ImageStore* store = images->store();
   if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
   const auto opened =
@@ -99,14 +99,9 @@ Task<http::Response> handle_images(runtime::ImageService* images, http::Request 
       result = image.error();
     }
   } else if (request.path == "/images/tag" || request.path == "/images/rm") {
-    const bool tag = request.path == "/images/tag";
     const std::string to(request.query.get("to"));
-    Result<void> done;
-    if (tag) {
-      done = co_await store->tag(ref, to);
-    } else {
-      done = co_await images->remove(ref);
-    }
+    auto changing = request.path == "/images/tag" ? store->tag(ref, to) : images->remove(ref);
+    const Result<void> done = co_await std::move(changing);
     if (!done) result = done.error();
   } else {
     co_return http::Response::text(404, "404 page not found\n");

@@ -34,15 +34,14 @@ constexpr const char* kLeaseWriter = "skiff.io/machine";
 constexpr std::size_t kMaxImages = 50, kMaxImageNames = 5;  // as many as upstream reports
 
 std::string first_line(const char* path) {
-  const Result<std::string> text = files::read(path);
-  return text ? text->substr(0, text->find('\n')) : "";
+  const std::string text = files::read_or_empty(path);
+  return text.substr(0, text.find('\n'));
 }
 
 std::string os_release_name() {
   constexpr std::string_view kKey = "PRETTY_NAME=";
-  const Result<std::string> text = files::read("/etc/os-release");
-  if (!text) return "Linux";
-  for (const std::string_view line : split_nonempty<std::string_view>(*text, "\n")) {
+  const std::string text = files::read_or_empty("/etc/os-release");
+  for (const std::string_view line : split_nonempty(text, "\n")) {
     if (!line.starts_with(kKey)) continue;
     std::string name(line.substr(kKey.size()));
     std::erase(name, '"');
@@ -67,10 +66,6 @@ Document<corev1::NodeSystemInfo> read_machine() {
       .set_architecture(kArchitecture);
   if (const auto swap = read_node_usage().swap_total) info.edit().swap().set_capacity(swap);
   return info;
-}
-
-std::int64_t physical_memory_bytes() {
-  return static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
 }
 
 // Returns `capacity` minus reservations and the hard eviction threshold.

@@ -8,6 +8,7 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <filesystem>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::kubelet {
@@ -101,16 +102,12 @@ class Formatter {
 // Rotated files of `path` ("0.log.20261123-181548"), oldest first, then `path` itself.
 std::vector<std::string> files_of(const std::string& path) {
   std::vector<std::string> out;
-  std::error_code ec;
+  const fs::path directory = fs::path(path).parent_path();
   const std::string prefix = fs::path(path).filename().string() + ".";
-  for (const auto& entry : fs::directory_iterator(fs::path(path).parent_path(), ec)) {
-    const std::string name = entry.path().filename();
-    if (name.rfind(prefix, 0) == 0 && name.find(".gz") == std::string::npos &&
-        name.find(".tmp") == std::string::npos) {
-      out.push_back(entry.path());
-    }
+  for (const std::string& name : files::list_or_empty(directory)) {
+    const bool temporary = name.find(".gz") != name.npos || name.find(".tmp") != name.npos;
+    if (name.starts_with(prefix) && !temporary) out.push_back(directory / name);
   }
-  std::sort(out.begin(), out.end());
   out.push_back(path);
   return out;
 }

@@ -44,14 +44,8 @@ Result<void> remove_terminal_state(const std::string& root, const std::string& u
   return {};
 }
 
-std::set<std::string> pods_with_terminal_state(const std::string& root) {
-  std::set<std::string> uids;
-  std::error_code ec;
-  for (const auto& entry :
-       std::filesystem::directory_iterator(terminal_state_directory(root), ec)) {
-    uids.insert(entry.path().filename());
-  }
-  return uids;
+std::vector<std::string> pods_with_terminal_state(const std::string& root) {
+  return files::list_or_empty(terminal_state_directory(root));
 }
 
 }  // namespace skiff::kubelet

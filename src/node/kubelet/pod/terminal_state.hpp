@@ -3,8 +3,8 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <string>
+#include <vector>
 
 #include "pod/status.hpp"
 
@@ -19,7 +19,7 @@ Result<void> write_terminal_state(const std::string& root, const std::string& ui
                                   const TerminalState& state);
 // not_found if the pod has no checkpoint.
 Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid);
-std::set<std::string> pods_with_terminal_state(const std::string& root);  // UIDs
+std::vector<std::string> pods_with_terminal_state(const std::string& root);  // UIDs
 Result<void> remove_terminal_state(const std::string& root, const std::string& uid);
 
 }  // namespace skiff::kubelet

@@ -34,13 +34,11 @@ Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
   std::vector<std::uint16_t> ports;
   for (std::string_view list : query.all("port")) {
     while (!list.empty()) {
-      const std::size_t comma = std::min(list.find(','), list.size());
-      SKIFF_TRY(const std::uint16_t port, parse_port(list.substr(0, comma)));
+      SKIFF_TRY(const std::uint16_t port, parse_port(next_token(list, ',')));
       if (ports.size() == kMaxPorts) {
         return bad_request(fmt::format("at most {} ports can be forwarded", kMaxPorts));
       }
       ports.push_back(port);
-      list.remove_prefix(std::min(comma + 1, list.size()));
     }
   }
   return ports;

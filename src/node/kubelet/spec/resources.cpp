@@ -1,7 +1,6 @@
 #include "spec/resources.hpp"
 
-#include <unistd.h>
-
+#include "common/node_usage.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -30,8 +29,7 @@ std::int64_t cpu_quota_of(std::int64_t milli) {
 std::int64_t oom_score_of(const std::string& qos, std::int64_t request_bytes) {
   if (qos == "guaranteed") return -997;
   if (qos == "besteffort") return 1000;
-  const std::int64_t capacity =
-      static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
+  const std::int64_t capacity = physical_memory_bytes();
   const std::int64_t score = 1000 - 1000 * request_bytes / std::max<std::int64_t>(1, capacity);
   return std::clamp<std::int64_t>(score, 3, 999);
 }

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "common/node_usage.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -20,16 +21,6 @@ std::uint64_t cpu_nanoseconds_of(const std::string& directory, bool with_childre
     ticks += parse_integer<std::uint64_t>(fields[i]).value_or(0);
   }
   return ticks * (1'000'000'000 / static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK)));
-}
-
-// Reads a line such as "Pss:   812 kB", in bytes.
-std::uint64_t memory_field(std::string_view text, std::string_view name) {
-  for (const std::string_view line : split_nonempty(text, "\n")) {
-    const auto fields = split_nonempty(line, " \t");
-    if (fields.size() != 3 || fields[0] != name) continue;
-    return parse_integer<std::uint64_t>(fields[1]).value_or(0) * 1024;
-  }
-  return 0;
 }
 
 void add_process_memory(const std::string& directory, ProcessUsage& usage) {

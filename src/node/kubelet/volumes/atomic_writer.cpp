@@ -226,8 +226,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   const fs::path root(directory);
   const fs::path data = root / "..data";
   std::error_code ec;
-  fs::create_directories(root, ec);
-  if (ec) return errno_error(ec.value(), "mkdir " + directory);
+  SKIFF_CHECK(make_directories(directory));
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
   if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
 

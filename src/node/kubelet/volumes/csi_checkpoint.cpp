@@ -12,6 +12,7 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
@@ -41,12 +42,6 @@ std::string csi_directory_of_pod(const std::string& root, const std::string& uid
 
 std::string directory_of(const std::string& root, const CsiCheckpoint& r) {
   return csi_directory_of_pod(root, r.uid) + "/" + r.name;
-}
-
-Result<void> make_directories(const std::string& path) {
-  std::error_code ec;
-  fs::create_directories(path, ec);
-  return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
 }
 
 std::optional<CsiCheckpoint> read_checkpoint(const fs::path& directory, const std::string& uid) {
@@ -119,10 +114,8 @@ std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const s
 
 std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root) {
   std::vector<CsiCheckpoint> out;
-  std::error_code ec;
-  for (const auto& pod : fs::directory_iterator(root + "/pods", ec)) {
-    for (CsiCheckpoint& r : read_csi_checkpoints(root, pod.path().filename()))
-      out.push_back(std::move(r));
+  for (const std::string& uid : files::list_or_empty(root + "/pods")) {
+    for (CsiCheckpoint& r : read_csi_checkpoints(root, uid)) out.push_back(std::move(r));
   }
   return out;
 }

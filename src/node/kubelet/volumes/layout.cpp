@@ -141,10 +141,14 @@ Result<void> link_volume(const std::string& path, const std::string& directory) 
   return errno_error(ec.value(), "failed to create a symlink in " + directory);
 }
 
-Result<void> make_directory(const std::string& path, int mode, std::int64_t group) {
+Result<void> make_directories(const std::string& path) {
   std::error_code ec;
   fs::create_directories(path, ec);
-  if (ec) return errno_error(ec.value(), "mkdir " + path);
+  return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
+}
+
+Result<void> make_directory(const std::string& path, int mode, std::int64_t group) {
+  SKIFF_CHECK(make_directories(path));
   if (group >= 0) {
     mode |= S_ISGID | 0070;
     if (::chown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {

@@ -58,6 +58,7 @@ bool always_applies_fs_group(corev1::Pod pod);
 
 // Makes the volume at `path` visible in `directory` by a symlink, unless it is there already.
 Result<void> link_volume(const std::string& path, const std::string& directory);
+Result<void> make_directories(const std::string& path);  // like `mkdir -p`
 // `group` gets full access and is inherited by new files; -1 leaves the group unchanged.
 Result<void> make_directory(const std::string& path, int mode, std::int64_t group);
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/linux/program.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
@@ -23,15 +24,11 @@ bool is_version_option(const std::string& option) {
   return option.starts_with("vers=") || option.starts_with("nfsvers=");
 }
 
-Result<std::string> address_of(const std::string& host) {
-  SKIFF_TRY(const auto addresses, http::resolve_addresses(host));
-  return addresses.at(0);
-}
-
 // Without mount.nfs, the server address must be passed as an option (nfs(5)).
 Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
                              const std::string& mount_point) {
-  SKIFF_TRY(const std::string address, address_of(share.server));
+  SKIFF_TRY(const auto addresses, http::resolve_addresses(share.server));
+  const std::string& address = addresses.at(0);
   const bool ipv6 = address.find(':') != std::string::npos;
   std::vector<std::string> options = share.options;
   unsigned long flags = 0;
@@ -67,9 +64,7 @@ NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mo
 
 Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
   if (is_mounted(mount_point)) return {};
-  std::error_code ec;
-  std::filesystem::create_directories(mount_point, ec);
-  if (ec) return errno_error(ec.value(), "mkdir " + mount_point);
+  SKIFF_CHECK(make_directories(mount_point));
   const std::string source = bracket_host(share.server) + ":" + share.path;
   if (source.starts_with('-')) return invalid("the NFS server's name starts with a hyphen");
   // run_program() also refuses NUL characters if there is no helper.

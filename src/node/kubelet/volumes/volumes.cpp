@@ -12,6 +12,7 @@
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/views/authentication.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
@@ -549,16 +550,13 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
       });
 }
 
-Task<std::vector<std::string>> VolumeManager::pods_with_directories() {
+Task<std::set<std::string>> VolumeManager::pods_with_directories() {
   co_return co_await env_.blocking->run([roots = std::array{root_, memory_root_}] {
     std::set<std::string> out;
-    std::error_code ec;
     for (const std::string& root : roots) {
-      for (const auto& entry : fs::directory_iterator(root + "/pods", ec)) {
-        out.insert(entry.path().filename());
-      }
+      for (const std::string& uid : files::list_or_empty(root + "/pods")) out.insert(uid);
     }
-    return std::vector<std::string>(out.begin(), out.end());
+    return out;
   });
 }
 

@@ -70,7 +70,7 @@ class VolumeManager {
   // Unmounts the pod's volumes and removes its directory. Succeeds if there is none.
   Task<Result<void>> tear_down(std::string uid);
   // The UIDs of the pods that have a directory.
-  Task<std::vector<std::string>> pods_with_directories();
+  Task<std::set<std::string>> pods_with_directories();
 
   // Mounts an image read-only as an image volume (KEP-4639), for containers
   // that start from now on.
