@@ -215,8 +215,7 @@ std::string NodeApi::probe_metrics() const {
           {"namespace", pod->ns()}, {"pod", pod->name()},
           {"pod_uid", pod->uid()},  {"container", container},
           {"probe_type", type},     {"result", succeeded ? "successful" : "failed"}};
-      out.add({"prober_probe_total", "Number of probes by result."}, labels,
-              static_cast<double>(count));
+      out.add({"prober_probe_total", "Number of probes by result."}, labels, count);
     }
   }
   return out.text();

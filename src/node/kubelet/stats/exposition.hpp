@@ -1,6 +1,7 @@
 // Writes metrics that are computed for one scrape, in the Prometheus text format.
 #pragma once
 
+#include <concepts>
 #include <map>
 #include <optional>
 #include <string>
@@ -20,6 +21,10 @@ class Exposition {
   // `at` is when the value was measured, if that was not at the time of the scrape.
   void add(const Metric& metric, const Labels& labels, double value,
            std::optional<WallTime> at = std::nullopt);
+  void add(const Metric& metric, const Labels& labels, std::integral auto value,
+           std::optional<WallTime> at = std::nullopt) {
+    add(metric, labels, static_cast<double>(value), at);
+  }
   std::string text() const;
 
  private:

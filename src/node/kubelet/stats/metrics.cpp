@@ -17,8 +17,7 @@ constexpr Metric kWorkingSet{"container_memory_working_set_bytes", "Working set 
 constexpr Metric kStartTime{"container_start_time_seconds",
                             "Start time in seconds since the Unix epoch."};
 
-double to_double(std::uint64_t n) { return static_cast<double>(n); }
-double in_seconds(std::uint64_t nanoseconds) { return to_double(nanoseconds) / 1e9; }
+double in_seconds(std::uint64_t nanoseconds) { return static_cast<double>(nanoseconds) / 1e9; }
 double in_seconds(WallTime t) {
   return std::chrono::duration<double>(t.time_since_epoch()).count();
 }
@@ -41,31 +40,29 @@ Labels cadvisor_labels(const runtime::SandboxConfig& pod, const std::string& con
 }
 
 void add_cgroup(Exposition& out, const Labels& labels, const runtime::Usage& u) {
-  const auto add = [&](const Metric& metric, double value) {
-    out.add(metric, labels, value, u.at);
-  };
+  const auto add = [&](const Metric& metric, auto value) { out.add(metric, labels, value, u.at); };
   out.add(kContainerCpu, with_label(labels, "cpu", "total"), in_seconds(u.cpu_nanoseconds), u.at);
-  add(kWorkingSet, to_double(u.memory_working_set));
-  add({"container_memory_usage_bytes", "Memory usage in bytes."}, to_double(u.memory_usage));
-  add({"container_memory_rss", "Anonymous memory in bytes."}, to_double(u.memory_rss));
-  add({"container_memory_cache", "Page cache in bytes."}, to_double(u.memory_cache));
-  add({"container_memory_swap", "Swap usage in bytes."}, to_double(u.memory_swap));
-  add({"container_spec_memory_limit_bytes", "Memory limit in bytes."}, to_double(u.memory_limit));
-  add({"container_oom_events_total", "Number of out-of-memory kills."}, to_double(u.oom_kills));
-  add({"container_processes", "Number of processes."}, to_double(u.processes));
+  add(kWorkingSet, u.memory_working_set);
+  add({"container_memory_usage_bytes", "Memory usage in bytes."}, u.memory_usage);
+  add({"container_memory_rss", "Anonymous memory in bytes."}, u.memory_rss);
+  add({"container_memory_cache", "Page cache in bytes."}, u.memory_cache);
+  add({"container_memory_swap", "Swap usage in bytes."}, u.memory_swap);
+  add({"container_spec_memory_limit_bytes", "Memory limit in bytes."}, u.memory_limit);
+  add({"container_oom_events_total", "Number of out-of-memory kills."}, u.oom_kills);
+  add({"container_processes", "Number of processes."}, u.processes);
   add({"container_last_seen", "Time of the measurement in Unix seconds."}, in_seconds(u.at));
   if (u.cpu_periods > 0) {
-    add({"container_cpu_cfs_periods_total", "Number of CPU limit periods."},
-        to_double(u.cpu_periods));
+    add({"container_cpu_cfs_periods_total", "Number of CPU limit periods."}, u.cpu_periods);
     add({"container_cpu_cfs_throttled_periods_total", "Number of throttled periods."},
-        to_double(u.cpu_throttled_periods));
+        u.cpu_throttled_periods);
     add({"container_cpu_cfs_throttled_seconds_total", "Time spent throttled, in seconds."},
         in_seconds(u.cpu_throttled_nanoseconds));
   }
   const auto add_stall = [&](const auto& stall, const char* some, const char* full) {
     if (!stall) return;
-    add({some, "Seconds in which some tasks waited."}, to_double(stall->some.total) / 1e6);
-    add({full, "Seconds in which all tasks waited."}, to_double(stall->full.total) / 1e6);
+    add({some, "Seconds in which some tasks waited."},
+        static_cast<double>(stall->some.total) / 1e6);
+    add({full, "Seconds in which all tasks waited."}, static_cast<double>(stall->full.total) / 1e6);
   };
   add_stall(u.cpu_stall, "container_pressure_cpu_waiting_seconds_total",
             "container_pressure_cpu_stalled_seconds_total");
@@ -75,19 +72,17 @@ void add_cgroup(Exposition& out, const Labels& labels, const runtime::Usage& u) 
             "container_pressure_io_stalled_seconds_total");
   for (const auto& [number, io] : u.io) {
     const Labels device = with_label(labels, "device", block_device_name(number));
-    out.add({"container_fs_reads_total", "Number of reads."}, device, to_double(io.reads), u.at);
-    out.add({"container_fs_writes_total", "Number of writes."}, device, to_double(io.writes), u.at);
-    out.add({"container_fs_reads_bytes_total", "Bytes read."}, device, to_double(io.read_bytes),
-            u.at);
-    out.add({"container_fs_writes_bytes_total", "Bytes written."}, device,
-            to_double(io.written_bytes), u.at);
+    out.add({"container_fs_reads_total", "Number of reads."}, device, io.reads, u.at);
+    out.add({"container_fs_writes_total", "Number of writes."}, device, io.writes, u.at);
+    out.add({"container_fs_reads_bytes_total", "Bytes read."}, device, io.read_bytes, u.at);
+    out.add({"container_fs_writes_bytes_total", "Bytes written."}, device, io.written_bytes, u.at);
   }
 }
 
 void add_interface(Exposition& out, const Labels& pod, const InterfaceUsage& u) {
   const Labels labels = with_label(pod, "interface", u.name);
   const auto add = [&](const char* name, const char* help, std::uint64_t value) {
-    out.add({name, help}, labels, to_double(value));
+    out.add({name, help}, labels, value);
   };
   add("container_network_receive_bytes_total", "Bytes received.", u.received.bytes);
   add("container_network_receive_packets_total", "Packets received.", u.received.packets);
@@ -103,7 +98,7 @@ void add_interface(Exposition& out, const Labels& pod, const InterfaceUsage& u) 
 
 void add_claim(Exposition& out, const Labels& labels, const DiskUsage& disk) {
   const auto add = [&](const char* name, const char* help, std::uint64_t value) {
-    out.add({name, help}, labels, to_double(value));
+    out.add({name, help}, labels, value);
   };
   add("kubelet_volume_stats_capacity_bytes", "Size of the volume in bytes.", disk.capacity);
   add("kubelet_volume_stats_available_bytes", "Free bytes in the volume.", disk.available);
@@ -134,8 +129,7 @@ std::map<std::string, runtime::SandboxConfig> ready_sandboxes(runtime::Runtime& 
 
 Task<std::string> StatsProvider::resource_metrics() {
   Exposition out;
-  const std::string all_sandboxes;
-  const auto containers = co_await runtime_.container_stats(all_sandboxes);
+  const auto containers = co_await runtime_.container_stats("");
   const auto pods = ready_sandboxes(runtime_);
   for (const auto& pod : pods) {
     const auto usage = co_await runtime_.sandbox_stats(pod.first);
@@ -143,13 +137,13 @@ Task<std::string> StatsProvider::resource_metrics() {
     out.add({"pod_cpu_usage_seconds_total", "CPU time used by the pod, in seconds."},
             pod_labels(pod.second), in_seconds(usage->cpu_nanoseconds), usage->at);
     out.add({"pod_memory_working_set_bytes", "Working set of the pod in bytes."},
-            pod_labels(pod.second), to_double(usage->memory_working_set), usage->at);
+            pod_labels(pod.second), usage->memory_working_set, usage->at);
   }
   for (const auto& c : containers ? *containers : std::vector<runtime::ContainerUsage>()) {
     if (!pods.contains(c.sandbox_id)) continue;
     const Labels labels = with_label(pod_labels(pods.at(c.sandbox_id)), "container", c.name);
     out.add(kContainerCpu, labels, in_seconds(c.usage.cpu_nanoseconds), c.usage.at);
-    out.add(kWorkingSet, labels, to_double(c.usage.memory_working_set), c.usage.at);
+    out.add(kWorkingSet, labels, c.usage.memory_working_set, c.usage.at);
     const auto status = runtime_.container_status(c.container_id);
     if (status && status->started_at) {
       out.add(kStartTime, labels, in_seconds(*status->started_at), c.usage.at);
@@ -161,7 +155,7 @@ Task<std::string> StatsProvider::resource_metrics() {
     out.add({"node_cpu_usage_seconds_total", "CPU time used by the node, in seconds."}, {},
             in_seconds(node->cpu_nanoseconds), now);
     out.add({"node_memory_working_set_bytes", "Working set of the node in bytes."}, {},
-            to_double(node->memory_working_set), now);
+            node->memory_working_set, now);
   }
   out.add({"resource_scrape_error", "1 if container statistics could not be read, else 0."}, {},
           containers ? 0 : 1);
@@ -170,8 +164,7 @@ Task<std::string> StatsProvider::resource_metrics() {
 
 Task<std::string> StatsProvider::cadvisor_metrics() {
   Exposition out;
-  const std::string all_sandboxes;
-  const auto containers = co_await runtime_.container_stats(all_sandboxes);
+  const auto containers = co_await runtime_.container_stats("");
   const auto pods = ready_sandboxes(runtime_);
   std::map<std::string, int> pids = network_processes();
   for (const auto& pod : pods) {
@@ -190,20 +183,19 @@ Task<std::string> StatsProvider::cadvisor_metrics() {
         cadvisor_labels(pods.at(c.sandbox_id), c.name, status->config.image, c.container_id);
     add_cgroup(out, labels, c.usage);
     out.add({"container_fs_usage_bytes", "Size of the writable layer in bytes."}, labels,
-            to_double(c.writable_layer_bytes), c.usage.at);
+            c.writable_layer_bytes, c.usage.at);
     if (status->started_at) out.add(kStartTime, labels, in_seconds(*status->started_at));
     const runtime::Resources& resources = status->config.resources;
-    out.add({"container_spec_cpu_shares", "CPU shares."}, labels, to_double(resources.cpu_shares));
+    out.add({"container_spec_cpu_shares", "CPU shares."}, labels, resources.cpu_shares);
     out.add({"container_spec_cpu_period", "CPU limit period in microseconds."}, labels,
-            to_double(resources.cpu_period_us));
+            resources.cpu_period_us);
     if (resources.cpu_quota_us <= 0) continue;
     out.add({"container_spec_cpu_quota", "CPU time per period in microseconds."}, labels,
-            static_cast<double>(resources.cpu_quota_us));
+            resources.cpu_quota_us);
   }
   const NodeUsage node = co_await env_.blocking->run(read_node_usage);
-  out.add({"machine_memory_bytes", "Installed memory in bytes."}, {}, to_double(node.memory_total));
-  out.add({"machine_cpu_cores", "Number of logical CPUs."}, {},
-          static_cast<double>(::sysconf(_SC_NPROCESSORS_ONLN)));
+  out.add({"machine_memory_bytes", "Installed memory in bytes."}, {}, node.memory_total);
+  out.add({"machine_cpu_cores", "Number of logical CPUs."}, {}, ::sysconf(_SC_NPROCESSORS_ONLN));
   co_return out.text();
 }
 
@@ -212,7 +204,7 @@ Task<std::string> StatsProvider::kubelet_metrics() {
   out.add({"kubelet_node_name", "Constant 1, labeled with the node's name."},
           {{"node", options_.node_name}}, 1);
   out.add({"kubelet_running_pods", "Number of pods with a running sandbox."}, {},
-          to_double(ready_sandboxes(runtime_).size()));
+          ready_sandboxes(runtime_).size());
   std::map<std::string, double> states{{"running", 0}};
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
     using enum runtime::ContainerState;
@@ -242,8 +234,8 @@ Task<std::string> StatsProvider::kubelet_metrics() {
     }
   }
   const Metric volumes{"volume_manager_total_volumes", "Number of pod volumes."};
-  out.add(volumes, {{"state", "desired_state_of_world"}}, to_double(desired));
-  out.add(volumes, {{"state", "actual_state_of_world"}}, to_double(actual));
+  out.add(volumes, {{"state", "desired_state_of_world"}}, desired);
+  out.add(volumes, {{"state", "actual_state_of_world"}}, actual);
   co_return out.text();
 }
 
