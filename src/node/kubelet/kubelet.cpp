@@ -71,7 +71,7 @@ class Kubelet::Impl {
         statuses_(env, client),
         node_(env, client, runtime, images, events_, options_),
         allocations_(node_.allocatable()),
-        eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
+        eviction_(env, options_, runtime, images, local_volumes_, node_,
                   [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers),
@@ -92,7 +92,7 @@ class Kubelet::Impl {
                  services_,
                  node_.allocatable(),
                  allocations_,
-                 pressures_,
+                 node_.pressures(),
                  &devices_,
                  &dra_,
                  [this] { return workers(); }},
@@ -127,17 +127,17 @@ class Kubelet::Impl {
 
   Task<Result<void>> start(TaskGroup& group) {
     SKIFF_CO_CHECK(eviction_.load_thresholds());
-    node_.set_pressures(&pressures_);
     SKIFF_CO_CHECK(server_.listen());
     listening_ = true;
     if (const Result<void> open = devices_.start(); !open) {
       log::warn("kubelet", "failed to open the device plugin registration socket",
                 {{"error", open.error()}});
-      retry_listen([this] { return devices_.listen(); });
+      worker_tasks_.spawn("kubelet socket", retry([this] { return devices_.listen(); }));
     }
-    if (const Result<void> open = pod_resources_.start(options_.root_dir); !open) {
+    const auto start_pod_resources = [this] { return pod_resources_.start(options_.root_dir); };
+    if (const Result<void> open = start_pod_resources(); !open) {
       log::warn("kubelet", "failed to open the pod-resources socket", {{"error", open.error()}});
-      retry_listen([this] { return pod_resources_.start(options_.root_dir); });
+      worker_tasks_.spawn("kubelet socket", retry(start_pod_resources));
     }
     // Driver manifests mount these with the hostPath type Directory.
     for (const char* name : {"/pods", "/plugins"}) {
@@ -205,10 +205,6 @@ class Kubelet::Impl {
 
  private:
   // A disk that was full or failing at the start may recover.
-  void retry_listen(std::function<Result<void>()> open) {
-    worker_tasks_.spawn("kubelet socket", retry(std::move(open)));
-  }
-
   Task<void> retry(std::function<Result<void>()> attempt) {
     for (;;) {
       co_await env_.clock->sleep_for(10s);
@@ -252,10 +248,7 @@ class Kubelet::Impl {
   }
 
   Task<Result<void>> remove_sandbox(std::string id) {
-    if (network_ != nullptr) {
-      const Result<void> detached = co_await network_->detach(id);
-      if (!detached) co_return detached;
-    }
+    if (network_ != nullptr) SKIFF_CO_CHECK(co_await network_->detach(id));
     co_return co_await runtime_.remove_sandbox(id);
   }
 
@@ -461,9 +454,8 @@ class Kubelet::Impl {
     if (now && finished_.contains(now->uid())) return;
     if (!now || stopping_) return;
     if (shutting_down_ && !context_.rejects_for_shutdown && !workers_.contains(now->uid())) return;
-    PodWorker& w = ensure_worker(now);
     const bool is_new = started_.insert(now->uid()).second;
-    w.update(now);
+    ensure_worker(now).update(now);
     if (is_new) {
       worker_tasks_.spawn("pod " + now->key().to_string(), run_worker(workers_.at(now->uid())));
     }
@@ -551,7 +543,6 @@ class Kubelet::Impl {
   StatusWriter statuses_;
   NodeReporter node_;
   AllocationManager allocations_;
-  PressureSet pressures_;
   EvictionManager eviction_;
   http::Client probes_;
   client::TypedInformer<corev1::Service> services_;

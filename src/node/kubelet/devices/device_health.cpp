@@ -37,8 +37,6 @@ void DeviceHealth::watch(const std::string& driver, const std::string& socket) {
   tasks_.spawn("health of " + driver, listen(driver, socket, generation));
 }
 
-Task<void> DeviceHealth::stop() { co_await tasks_.cancel_and_join(); }
-
 Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uint64_t generation) {
   const auto is_current = [&] {
     const auto it = watches_.find(socket);

@@ -23,7 +23,7 @@ class DeviceHealth {
   // Watches the driver at this socket until forget(), retrying if it does not report.
   void watch(const std::string& driver, const std::string& socket);
   void forget(const std::string& socket) { watches_.erase(socket); }
-  Task<void> stop();
+  Task<void> stop() { return tasks_.cancel_and_join(); }
   // Forgets the reports whose time is over, which is a change. Call periodically.
   void expire();
 

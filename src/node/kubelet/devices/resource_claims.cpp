@@ -101,7 +101,9 @@ std::multimap<std::string, std::string> claim_requests(corev1::Pod pod,
 
 DraManager::DraManager(Env env, client::Client& client, const Options& options)
     : env_(env), client_(client), options_(options), health_(env) {
-  read_checkpoint();
+  const auto all =
+      read_checkpoint_entries<Claim>(options_.root_dir + "/dra_manager_state", "claims");
+  for (const Claim& claim : all) claims_.emplace(claim.uid, claim);
 }
 
 Task<Result<void>> DraManager::add(Plugin driver) {
@@ -250,12 +252,6 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
       claims_.at(uid).devices[driver].push_back({d.requests, d.cdi, d.pool + "/" + d.name});
   }
   co_return Result<void>();
-}
-
-void DraManager::read_checkpoint() {
-  const auto all =
-      read_checkpoint_entries<Claim>(options_.root_dir + "/dra_manager_state", "claims");
-  for (const Claim& claim : all) claims_.emplace(claim.uid, claim);
 }
 
 void DraManager::write_checkpoint() const {

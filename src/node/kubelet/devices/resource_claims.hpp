@@ -25,9 +25,6 @@
 
 namespace skiff::kubelet {
 
-using api::ObjectPtr;
-using api::Value;
-
 class DraManager {
  public:
   DraManager(Env env, client::Client& client, const Options& options);
@@ -108,7 +105,6 @@ class DraManager {
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
   Task<Result<void>> delete_slices(std::string driver);
   Task<std::optional<Endpoint>> listening_endpoint(std::string driver) const;
-  void read_checkpoint();
   void write_checkpoint() const;
 
   Env env_;

@@ -27,14 +27,13 @@ std::uint64_t used_percent(const DiskUsage& disk) {
 
 EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                                  runtime::ImageService& images, LocalVolumes& local_volumes,
-                                 NodeReporter& node, PressureSet& pressures, Workers workers)
+                                 NodeReporter& node, Workers workers)
     : env_(env),
       options_(options),
       runtime_(runtime),
       images_(images),
       local_volumes_(local_volumes),
       node_(node),
-      pressures_(pressures),
       workers_(std::move(workers)) {}
 
 Result<void> EvictionManager::load_thresholds() {
@@ -168,8 +167,8 @@ Task<bool> EvictionManager::synchronize() {
   auto measure = checking_disks_ ? read_signals() : collect_garbage();
   const Signals signals = co_await std::move(measure);
   std::vector<ThresholdBreach> all = all_breaches(signals);
-  std::erase_if(all,
-                [&](const auto& b) { return deferred(b) && !pressures_.contains(b.condition); });
+  std::erase_if(
+      all, [&](const auto& b) { return deferred(b) && !node_.pressures().contains(b.condition); });
   co_await report_conditions(all);
   std::vector<std::pair<ThresholdBreach, Duration>> due;  // with the grace period of pods
   for (const ThresholdBreach& hard : thresholds_met(hard_, signals)) due.emplace_back(hard, 0s);
@@ -253,8 +252,8 @@ Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>
                 [&](const auto& c) { return now - c.second >= kPressureTransitionPeriod; });
   PressureSet conditions;
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
-  if (conditions == pressures_) co_return;
-  pressures_ = std::move(conditions);
+  if (conditions == node_.pressures()) co_return;
+  node_.set_pressures(std::move(conditions));
   co_await node_.try_report();
 }
 

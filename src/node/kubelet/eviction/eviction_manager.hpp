@@ -21,7 +21,7 @@ class EvictionManager {
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
-                  PressureSet& pressures, Workers workers);
+                  Workers workers);
 
   // Parses the thresholds in the options. Call before run().
   Result<void> load_thresholds();
@@ -68,7 +68,6 @@ class EvictionManager {
   runtime::ImageService& images_;
   LocalVolumes& local_volumes_;
   NodeReporter& node_;
-  PressureSet& pressures_;
   Workers workers_;
   std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;

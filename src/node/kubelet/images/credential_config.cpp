@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <set>
 
+#include "common/api_types.hpp"
 #include "common/config_fields.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/value.hpp"
@@ -14,8 +15,6 @@
 
 namespace skiff::kubelet {
 namespace {
-
-using api::Value;
 
 constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 

@@ -115,14 +115,11 @@ const CredentialProviders::CacheEntry* CredentialProviders::find_cached(
 
 Task<Result<runtime::Keyring>> CredentialProviders::credentials_from(
     const CredentialProvider* provider, PodPtr pod, std::string image) {
-  SKIFF_CO_TRY(std::optional<Account> account, co_await account_for(provider, pod));
-  if (!account) co_return runtime::Keyring();
-  if (const CacheEntry* entry = find_cached(*provider, image, account->key)) co_return entry->keys;
-  co_return co_await run_plugin(provider, std::move(image), std::move(*account));
-}
+  SKIFF_CO_TRY(const std::optional<Account> found, co_await account_for(provider, pod));
+  if (!found) co_return runtime::Keyring();
+  const Account& account = *found;
+  if (const CacheEntry* entry = find_cached(*provider, image, account.key)) co_return entry->keys;
 
-Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialProvider* provider,
-                                                               std::string image, Account account) {
   Document<api::kubeletconfigv1::CredentialProviderRequest> request;
   request.edit()
       .set_kind("CredentialProviderRequest")

@@ -39,8 +39,6 @@ class CredentialProviders {
   Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider, PodPtr pod);
   Task<Result<runtime::Keyring>> credentials_from(const CredentialProvider* provider, PodPtr pod,
                                                   std::string image);
-  Task<Result<runtime::Keyring>> run_plugin(const CredentialProvider* provider, std::string image,
-                                            Account account);
   const CacheEntry* find_cached(const CredentialProvider& provider, const std::string& image,
                                 const std::string& account);
 

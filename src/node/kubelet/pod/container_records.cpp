@@ -76,14 +76,6 @@ std::optional<runtime::ContainerStatus> ContainerRecords::instance(const std::st
   return status_of(it->second[it->second.size() - 1 - age].id);
 }
 
-std::optional<runtime::ContainerStatus> ContainerRecords::newest(const std::string& name) const {
-  return instance(name, 0);
-}
-
-std::optional<runtime::ContainerStatus> ContainerRecords::previous(const std::string& name) const {
-  return instance(name, 1);
-}
-
 ContainerRecords::Statuses ContainerRecords::all_newest() const {
   Statuses out;
   for (const auto& [name, list] : instances_) {

@@ -32,8 +32,12 @@ class ContainerRecords {
       : pod_(pod), ctx_(pod.context()), pod_status_(std::move(pod_status)) {}
 
   // These return copies of the runtime's current state.
-  std::optional<runtime::ContainerStatus> newest(const std::string& name) const;
-  std::optional<runtime::ContainerStatus> previous(const std::string& name) const;
+  std::optional<runtime::ContainerStatus> newest(const std::string& name) const {
+    return instance(name, 0);
+  }
+  std::optional<runtime::ContainerStatus> previous(const std::string& name) const {
+    return instance(name, 1);
+  }
   Statuses all_newest() const;
   Statuses running() const;
   std::vector<std::string> names() const;

@@ -70,7 +70,8 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
       next != next_creation_.end() && next->second > ctx_.env.clock->now()) {
     co_return next->second;
   }
-  std::optional<PullOutcome> pulled = co_await pull(name);
+  if (co_await ctx_.puller.would_pull(pod_.ptr(), name)) pod_.publish_status();
+  auto pulled = co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
   if (!pulled) co_return TimePoint();
   if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
     pulled->image = co_await last_image(name);
@@ -132,11 +133,6 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
   }
   if (loop.until <= now) return std::nullopt;
   return loop.until;
-}
-
-Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
-  if (co_await ctx_.puller.would_pull(pod_.ptr(), name)) pod_.publish_status();
-  co_return co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
 }
 
 // The image that this container ran last. Using it without the registry gives the pod nothing that

@@ -43,8 +43,6 @@ class ContainerStarter {
   // Counts a new exit of the container and reports its back-off. Returns when the container may run
   // again; empty if now.
   std::optional<TimePoint> update_back_off(corev1::Container container);
-  // Empty if the pod starts stopping first.
-  Task<std::optional<PullOutcome>> pull(std::string name);
   Task<std::optional<runtime::Image>> last_image(std::string name);
   Task<std::optional<PullError>> mount_image_volumes(std::string name);
   Task<Result<runtime::ContainerConfig>> make_config(PodPtr pod, std::string name,

@@ -91,24 +91,18 @@ void PodSandbox::set_address(const network::PodAddress& address) {
   second_ip_ = address.second ? address.second->to_string() : "";
 }
 
-// Returns the handler of the pod's RuntimeClass; "" is the default.
-Task<Result<std::string>> PodSandbox::runtime_handler() {
-  const api::NamespacedName key{"", pod_->spec().runtime_class_name()};
-  if (key.name.empty()) co_return std::string();
-  const client::Resource<api::nodev1::RuntimeClass> classes(ctx_.client);
-  SKIFF_CO_TRY(const auto found, co_await classes.get(key));
-  co_return found->handler();
-}
-
 Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
   const sys::ResolvConf host_dns = co_await ctx_.env.blocking->run(
       [path = ctx_.options.resolv_conf] { return sys::read_resolv_conf(path); });
-  auto config = sandbox_config(*pod_, ctx_.options, attempt_);
-  if (!config) co_return config.error();
+  SKIFF_CO_TRY(runtime::SandboxConfig config, sandbox_config(*pod_, ctx_.options, attempt_));
   PodDns dns = pod_dns(*pod_, ctx_.options, host_dns);
-  config->dns = std::move(dns.config);
+  config.dns = std::move(dns.config);
   for (const auto& [reason, message] : dns.warnings) pod_.event("Warning", reason, message);
-  SKIFF_CO_TRY(config->runtime_handler, co_await runtime_handler());
+  const api::NamespacedName key{"", pod_->spec().runtime_class_name()};
+  if (key.name.empty()) co_return config;
+  const client::Resource<api::nodev1::RuntimeClass> classes(ctx_.client);
+  SKIFF_CO_TRY(const auto runtime_class, co_await classes.get(key));
+  config.runtime_handler = runtime_class->handler();
   co_return config;
 }
 

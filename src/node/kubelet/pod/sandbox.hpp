@@ -42,7 +42,6 @@ class PodSandbox {
 
  private:
   Task<Result<runtime::SandboxConfig>> make_config();
-  Task<Result<std::string>> runtime_handler();
   Task<Result<void>> run();
   Task<Result<void>> attach_network();
   Task<Result<void>> detach_network(std::string id);

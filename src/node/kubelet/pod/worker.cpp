@@ -45,8 +45,6 @@ PodWorker::PodWorker(const Context& context, PodPtr pod)
         request_sync();
       }) {}
 
-PodWorker::~PodWorker() = default;
-
 void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
                       const std::vector<runtime::ContainerStatus>& containers) {
   sandbox_.adopt(sandbox);
@@ -118,11 +116,6 @@ void PodWorker::suspend(Duration grace) {
   request_sync();
 }
 
-std::optional<runtime::ContainerStatus> PodWorker::instance(const std::string& container,
-                                                            bool previous) const {
-  return previous ? containers_.previous(container) : containers_.newest(container);
-}
-
 std::optional<runtime::ContainerStatus> PodWorker::logged_instance(const std::string& container,
                                                                    bool previous) const {
   auto newest = containers_.newest(container);
@@ -145,8 +138,7 @@ Task<void> PodWorker::run() {
   }
   // Disable cancellation: the tasks must be joined before their state is destroyed.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  pod_.tasks().cancel();
-  co_await pod_.tasks().join();
+  co_await pod_.tasks().cancel_and_join();
   if (canceled) std::rethrow_exception(canceled);
 }
 

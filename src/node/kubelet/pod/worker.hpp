@@ -18,7 +18,6 @@ class PodWorker {
  public:
   // `context` must outlive the worker.
   PodWorker(const Context& context, PodPtr pod);
-  ~PodWorker();
 
   // Takes over a sandbox, with its containers, that an earlier kubelet left. Call before run().
   void adopt(const runtime::SandboxStatus& sandbox,
@@ -53,9 +52,10 @@ class PodWorker {
   bool has_running_containers() const { return !containers_.running().empty(); }
   // The sandbox's ID, or "".
   const std::string& sandbox() const noexcept { return sandbox_.id(); }
-  // The newest (or with `previous` the one before) instance of a container.
-  std::optional<runtime::ContainerStatus> instance(const std::string& container,
-                                                   bool previous) const;
+  // The newest instance of a container.
+  std::optional<runtime::ContainerStatus> instance(const std::string& container) const {
+    return containers_.newest(container);
+  }
   // The instance whose log is served: the newest, or with `previous` the one in lastState.
   std::optional<runtime::ContainerStatus> logged_instance(const std::string& container,
                                                           bool previous) const;

@@ -169,7 +169,10 @@ Task<Result<void>> Prober::probe_once(const ProbeTarget* target, ProbeType type)
                      timeout);
   }
   if (probe.has_exec()) return probe_exec(target, probe.exec(), timeout);
-  return probe_grpc(target, probe.grpc(), timeout);
+  const auto port = static_cast<std::uint16_t>(probe.grpc().port());
+  return with_timeout(*env_.clock, timeout,
+                      "health rpc of " + join_host_port(target->address, port),
+                      check_grpc_health(target->address, port, probe.grpc().service()));
 }
 
 Task<Result<void>> Prober::probe_http(const ProbeTarget* target, ProbeType type,
@@ -194,15 +197,6 @@ Task<Result<void>> Prober::probe_http(const ProbeTarget* target, ProbeType type,
                   target->field_path);
   }
   co_return Result<void>();
-}
-
-Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
-                                      Duration timeout) {
-  const auto port = static_cast<std::uint16_t>(action.port());
-  const std::string& host = target->address;
-  Task<Result<void>> attempt = check_grpc_health(host, port, action.service());
-  std::string what = "health rpc of " + join_host_port(host, port);
-  co_return co_await with_timeout<void>(*env_.clock, timeout, std::move(what), std::move(attempt));
 }
 
 Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,

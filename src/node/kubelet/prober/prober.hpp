@@ -66,8 +66,6 @@ class Prober {
   Task<Result<void>> probe_once(const ProbeTarget* target, ProbeType type);
   Task<Result<void>> probe_http(const ProbeTarget* target, ProbeType type,
                                 api::corev1::HTTPGetAction action, Duration timeout);
-  Task<Result<void>> probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
-                                Duration timeout);
   Task<Result<void>> probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,
                                 Duration timeout);
 

@@ -99,9 +99,8 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
     // Knowing a layer's digests implies that the registry granted access to it.
     const bool layer = !options_.upstream_cluster && request->method == http::Method::get &&
                        is_layer_path(request->path);
-    if ((layer && std::ranges::find(groups, "system:nodes") != groups.end()) ||
-        std::ranges::find(groups, "system:masters") != groups.end() ||
-        std::ranges::find(names, certificate->common_name) != names.end() ||
+    if ((layer && contains(groups, "system:nodes")) || contains(groups, "system:masters") ||
+        contains(names, certificate->common_name) ||
         (is_image_path(request->path) && is_own_certificate(*certificate, options_))) {
       co_return Result<void>();
     }

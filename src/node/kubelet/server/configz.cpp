@@ -8,11 +8,6 @@
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubelet {
-namespace {
-
-using api::Value;
-
-}  // namespace
 
 Value configz(const Options& o) {
   Value out;

@@ -87,8 +87,8 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
 }
 
 NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-                 runtime::ImageService& images, VolumeManager& volumes, FindWorker find,
-                 ListPods list)
+                 runtime::ImageService& images, VolumeManager& volumes,
+                 NodeStreams::FindWorker find, ListPods list)
     : env_(env),
       options_(options),
       auth_(env, client, options),
@@ -128,22 +128,15 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   }
   if (for_test_pod && options_.test_pods) {
     co_await options_.test_pods->handle(std::move(request), exchange);
-    co_return;
-  }
-  if (is_layer_path(request.path) && request.method == http::Method::get) {
+  } else if (is_layer_path(request.path) && request.method == http::Method::get) {
     co_await send_layer(env_.blocking, &images_, std::move(request), &exchange);
-    co_return;
-  }
-  if (is_image_path(request.path)) {
+  } else if (is_image_path(request.path)) {
     exchange.respond(co_await handle_images(&images_, std::move(request)));
-    co_return;
+  } else if (is_stream_path(request.path)) {
+    co_await streams_.handle(std::move(request), &exchange);
+  } else {
+    co_await handle_read(std::move(request), exchange);
   }
-  if (is_stream_path(request.path)) {
-    std::vector<std::string> path = split_nonempty<std::string>(request.path, "/");
-    co_await streams_.handle(std::move(request), &exchange, std::move(path));
-    co_return;
-  }
-  co_await handle_read(std::move(request), exchange);
 }
 
 Task<void> NodeApi::handle_read(http::Request request, http::Exchange& exchange) {
@@ -199,9 +192,7 @@ Task<http::Response> NodeApi::metrics(std::string path) {
   } else {
     co_return http::Response::text(404, "404 page not found\n");
   }
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  co_return http::Response::make(200, "text/plain; version=0.0.4", std::move(body));
+  co_return http::Response::make(200, "text/plain; version=0.0.4", {std::move(text)});
 }
 
 std::string NodeApi::probe_metrics() const {
@@ -268,13 +259,11 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   http::Response head = http::Response::make(200, "text/plain", {});
   head.no_write_timeout = true;
   if (!co_await exchange.start(std::move(head))) co_return;
-  runtime::Runtime* runtime = &runtime_;
-  auto running = [runtime, id = status->id] {
+  auto running = [runtime = &runtime_, id = status->id] {
     const auto current = runtime->container_status(id);
     return current && current->state != runtime::ContainerState::exited;
   };
-  http::Exchange* out = &exchange;
-  auto write = [out](std::string text) -> Task<bool> {
+  auto write = [out = &exchange](std::string text) -> Task<bool> {
     const Result<void> sent = co_await out->write({std::move(text)});
     co_return sent.has_value();
   };

@@ -16,10 +16,10 @@ namespace skiff::kubelet {
 
 class NodeApi final : public http::Handler {
  public:
-  using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
   using ListPods = std::function<std::vector<PodPtr>()>;
   NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-          runtime::ImageService& images, VolumeManager& volumes, FindWorker find, ListPods list);
+          runtime::ImageService& images, VolumeManager& volumes, NodeStreams::FindWorker find,
+          ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override {
@@ -42,7 +42,7 @@ class NodeApi final : public http::Handler {
   KubeletAuth auth_;
   runtime::Runtime& runtime_;
   runtime::ImageService& images_;
-  FindWorker find_;
+  NodeStreams::FindWorker find_;
   ListPods list_;
   StatsProvider stats_;
   IsolatedCalls storage_{env_};

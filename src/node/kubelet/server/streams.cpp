@@ -48,10 +48,7 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
     co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
                                            " does not exist in request"};
   }
-  const auto is_supported = [&](const std::string& offer) {
-    return std::find(supported.begin(), supported.end(), offer) != supported.end();
-  };
-  const auto offer = std::find_if(offers.begin(), offers.end(), is_supported);
+  const auto offer = std::ranges::find_first_of(offers, supported);
   if (offer == offers.end()) {
     co_return Error{Code::forbidden,
                     "unable to upgrade: unable to negotiate protocol: client supports [" +
@@ -151,8 +148,8 @@ NodeStreams::NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find)
   std::signal(SIGPIPE, SIG_IGN);
 }
 
-Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
-                               std::vector<std::string> path) {
+Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) {
+  const std::vector<std::string> path = split_nonempty<std::string>(request.path, "/");
   const bool forwards = path.front() == "portForward";
   if (path.size() != (forwards ? 3 : 4)) {
     co_return exchange->respond(http::Response::text(404, "404 page not found\n"));
@@ -164,7 +161,7 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
     if (forwards) {
       done = co_await race_for(forward(std::move(request), exchange, &quota, uid),
                                quota.revoke_when_cancelled());
-    } else if (const auto container = worker->instance(path[3], false)) {
+    } else if (const auto container = worker->instance(path[3])) {
       const std::string id = container->id;
       done = co_await race_for(
           command(std::move(request), exchange, &quota, id, path.front() == "exec"),

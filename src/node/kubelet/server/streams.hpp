@@ -24,8 +24,8 @@ class NodeStreams {
   // Ignores SIGPIPE process-wide.
   NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
 
-  // Answers a request for one of these paths, whose parts are `path`.
-  Task<void> handle(http::Request request, http::Exchange* exchange, std::vector<std::string> path);
+  // Answers a request for one of these paths.
+  Task<void> handle(http::Request request, http::Exchange* exchange);
 
  private:
   Task<Result<void>> command(http::Request request, http::Exchange* exchange, StreamQuota* quota,

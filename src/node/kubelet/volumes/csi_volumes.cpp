@@ -60,6 +60,14 @@ NodeExpansion plan_node_expansion(corev1::PersistentVolumeClaim claim, api::Quan
 }
 
 struct CsiVolumes::Mount {
+  // `csi` is the source of a PersistentVolume or of an inline volume.
+  Mount(PodPtr of, const std::string& name, auto csi, const std::string& handle)
+      : pod(std::move(of)),
+        checkpoint{pod->uid(), name, csi.driver(), handle},
+        volume{.handle = handle,
+               .capability = {.fs_type = csi.fs_type()},
+               .volume_context = to_strings(csi.volume_attributes())} {}
+
   PodPtr pod;
   CsiCheckpoint checkpoint;
   CsiVolume volume;
@@ -84,7 +92,6 @@ struct CsiVolumes::Mount {
     return policy == storagev1::FSGroupPolicy::kFile ||
            (read_write_once && !volume.capability.fs_type.empty());
   }
-  std::string key() const { return checkpoint.key(); }
 };
 
 CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
@@ -144,18 +151,10 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, ClaimPtr claim, 
   }
   const auto spec = volume->spec();
   const auto csi = spec.csi();
-  const auto mount = std::make_shared<Mount>();
-  mount->pod = pod;
-  mount->checkpoint.uid = pod->uid();
-  mount->checkpoint.name = volume->name();
-  mount->checkpoint.driver = csi.driver();
-  mount->checkpoint.handle = csi.volume_handle();
+  const auto mount = std::make_shared<Mount>(pod, volume->name(), csi, csi.volume_handle());
   mount->checkpoint.block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
-  mount->volume.handle = mount->checkpoint.handle;
-  mount->volume.volume_context = to_strings(csi.volume_attributes());
   CsiVolumeCapability& capability = mount->volume.capability;
   capability.block = mount->checkpoint.block;
-  capability.fs_type = csi.fs_type();
   capability.mount_options = api::to_vector(spec.mount_options());
   capability.access_mode = spec.access_modes()[0].str();
   mount->read_write_once = std::ranges::any_of(
@@ -176,23 +175,15 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, ClaimPtr claim, 
 
 Task<Result<std::string>> CsiVolumes::publish_inline(PodPtr pod, corev1::Volume source) {
   const auto& name = source.name();
-  const auto known = mounted_.find(pod->uid() + "/" + name);
-  if (known != mounted_.end()) {
+  if (const auto known = mounted_.find(pod->uid() + "/" + name); known != mounted_.end()) {
     const MountPtr mount = known->second;
     if (mount->republish_at <= env_.clock->now()) co_return co_await publish(mount);
     co_return mount->checkpoint.target;
   }
   const auto csi = source.csi();
-  const auto mount = std::make_shared<Mount>();
-  mount->pod = pod;
-  mount->checkpoint.uid = pod->uid();
-  mount->checkpoint.name = name;
-  mount->checkpoint.driver = csi.driver();
-  mount->checkpoint.handle = "csi-" + pki::sha256_hex(pod->uid() + name);
+  const auto mount =
+      std::make_shared<Mount>(pod, name, csi, "csi-" + pki::sha256_hex(pod->uid() + name));
   mount->checkpoint.ephemeral = true;
-  mount->volume.handle = mount->checkpoint.handle;
-  mount->volume.volume_context = to_strings(csi.volume_attributes());
-  mount->volume.capability.fs_type = csi.fs_type();
   mount->volume.capability.access_mode = "ReadWriteOnce";
   mount->read_only = csi.read_only();
   mount->publish_secret = {pod->ns(), csi.node_publish_secret_ref().name()};
@@ -222,7 +213,7 @@ Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
 Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
   const CsiCheckpoint& r = mount->checkpoint;
   // Report the volume as in use first, so that it is not detached concurrently.
-  if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
+  if (in_use_.emplace(r.uid, mount->checkpoint.key()).second && report_) co_await report_();
   const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
   mount->checkpoint.attachment = name;
   const client::Resource<storagev1::VolumeAttachment> attachments(client_);
@@ -249,7 +240,7 @@ Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
                                            (reason.empty() ? "" : ": " + reason)};
   }
-  if (!is_attached_and_in_use(*node, mount->key())) {
+  if (!is_attached_and_in_use(*node, mount->checkpoint.key())) {
     objects_.use(r.uid, nodes.ref().at(node_key));
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet: " +
                                            "waiting for the Node's status to list it"};
@@ -292,7 +283,7 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount, Strings* destination) 
 Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
   SKIFF_CO_CHECK(co_await read_csi_driver(mount));
-  const std::string key = mount->key();
+  const std::string key = mount->checkpoint.key();
   const auto csi_driver = mount->csi_driver;
   const auto spec = csi_driver->spec();
   if (!mount->checkpoint.ephemeral && (!spec.has_attach_required() || spec.attach_required())) {

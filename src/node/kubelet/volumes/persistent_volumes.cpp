@@ -186,8 +186,7 @@ Task<Result<void>> VolumeManager::admit_claim(PodPtr pod, corev1::Volume source,
 
 Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path) {
   if (csi_ != nullptr) {
-    const std::optional<DiskUsage> reported = co_await csi_->usage(uid, path);
-    if (reported) co_return *reported;
+    if (const auto reported = co_await csi_->usage(uid, path)) co_return *reported;
   }
   co_return co_await calls_.run("measure " + path, kMeasureTimeout,
                                 [path]() -> Result<DiskUsage> { return read_disk_usage(path); });

@@ -332,7 +332,7 @@ TEST_CASE("a new kubelet adopts running containers") {
   CHECK(node.runtime.running() == 1);
   node.loop.run(1min);
   CHECK(node.runtime.history == std::vector<std::string>{"run a"});
-  CHECK(node.worker->instance("a", false)->id == id);
+  CHECK(node.worker->instance("a")->id == id);
   CHECK(node.container()["containerID"].as_string() == "skiff://" + id);
   CHECK(node.container()["restartCount"].as_int() == 0);
 }
