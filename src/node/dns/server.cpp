@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/ip/udp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/read.hpp>
 #include <boost/asio/write.hpp>
@@ -30,49 +31,23 @@ constexpr std::size_t kMaxForwardedQueries = 1000;  // queries that wait for ups
 constexpr std::size_t kMaxStreams = 500;            // TCP connections
 constexpr Duration kIdleTimeout = 10s;              // TCP idle timeout
 
-// An IPv4 or IPv6 socket address.
-union SocketAddress {
-  sockaddr any;
-  sockaddr_in v4;
-  sockaddr_in6 v6;
-  socklen_t size() const { return any.sa_family == AF_INET6 ? sizeof v6 : sizeof v4; }
-  // The bytes of the IP address.
-  std::string_view host() const {
-    if (any.sa_family == AF_INET6) return {reinterpret_cast<const char*>(&v6.sin6_addr), 16};
-    return {reinterpret_cast<const char*>(&v4.sin_addr), 4};
-  }
-  netlink::IpAddress address() const {
-    if (any.sa_family != AF_INET6) return netlink::IpAddress::v4(ntohl(v4.sin_addr.s_addr));
-    netlink::IpAddress out;
-    out.v6 = true;
-    std::ranges::copy(v6.sin6_addr.s6_addr, out.bytes.begin());
-    return out;
-  }
-};
+using SocketAddress = asio::ip::udp::endpoint;  // also used for TCP
 
-SocketAddress socket_address(const netlink::IpAddress& address, std::uint16_t port) {
-  SocketAddress out{};
-  if (address.v6) {
-    out.v6.sin6_family = AF_INET6;
-    out.v6.sin6_port = htons(port);
-    std::copy(address.bytes.begin(), address.bytes.end(), out.v6.sin6_addr.s6_addr);
-  } else {
-    out.v4.sin_family = AF_INET;
-    out.v4.sin_port = htons(port);
-    out.v4.sin_addr.s_addr = htonl(address.v4_value());
-  }
-  return out;
+netlink::IpAddress ip_of(const SocketAddress& peer) {
+  const asio::ip::address ip = peer.address();
+  if (ip.is_v4()) return netlink::IpAddress::v4(ip.to_v4().to_uint());
+  return {true, ip.to_v6().to_bytes()};
 }
 
 Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int kind) {
-  const SocketAddress a = socket_address(address, port);
-  const int fd = ::socket(a.any.sa_family, kind | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  const SocketAddress a(address_of({address}), port);
+  const int fd = ::socket(a.protocol().family(), kind | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd < 0) return errno_error(errno, "failed to open a socket for DNS");
   const int on = 1;
   if (kind == SOCK_STREAM) ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (address.v6) ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
   const bool open =
-      ::bind(fd, &a.any, a.size()) == 0 && (kind == SOCK_DGRAM || ::listen(fd, 128) == 0);
+      ::bind(fd, a.data(), a.size()) == 0 && (kind == SOCK_DGRAM || ::listen(fd, 128) == 0);
   if (open) return fd;
   const int error_number = errno;
   ::close(fd);
@@ -101,14 +76,14 @@ struct QueryBatch {
     for (std::size_t i = 0; i < kBatchSize; ++i) {
       buffers[i] = {bytes[i].data(), bytes[i].size()};
       headers[i] = {};
-      headers[i].msg_hdr.msg_name = &peers[i];
+      headers[i].msg_hdr.msg_name = peers[i].data();
       headers[i].msg_hdr.msg_iov = &buffers[i];
       headers[i].msg_hdr.msg_iovlen = 1;
     }
   }
   // Returns the number of datagrams received; 0 if none are pending.
   std::size_t receive(int fd) {
-    for (auto& h : headers) h.msg_hdr.msg_namelen = sizeof(SocketAddress);
+    for (auto& h : headers) h.msg_hdr.msg_namelen = peers[0].capacity();
     const int n = ::recvmmsg(fd, headers.data(), kBatchSize, MSG_DONTWAIT, nullptr);
     return n < 0 ? 0 : static_cast<std::size_t>(n);
   }
@@ -127,7 +102,7 @@ struct ReplyBatch {
     peers[count] = to;
     buffers[count] = {packets[count].data(), packets[count].size()};
     headers[count] = {};
-    headers[count].msg_hdr.msg_name = &peers[count];
+    headers[count].msg_hdr.msg_name = peers[count].data();
     headers[count].msg_hdr.msg_namelen = to.size();
     headers[count].msg_hdr.msg_iov = &buffers[count];
     headers[count].msg_hdr.msg_iovlen = 1;
@@ -259,7 +234,7 @@ struct Server::State {
 
   Task<void> watch_addresses();
   bool admits(const Port& port, const SocketAddress& peer) const {
-    return !port.on_node_address || upstream_kubelet_nodes.admits(peer.address());
+    return !port.on_node_address || upstream_kubelet_nodes.admits(ip_of(peer));
   }
   void serve(Port& port) {
     tasks->spawn("DNS over UDP", serve_datagrams(&port));
@@ -270,7 +245,9 @@ struct Server::State {
   Task<void> serve_in_pod(PortRedirect* redirect, const sys::PodNamespace::State* pod);
   Task<void> serve_datagrams(Port* port);
   Task<void> accept(Port* port);
-  Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease);
+  Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease) {
+    co_await race(answer_queries(&socket, &lease), lease.revoked());
+  }
   Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
   Task<void> forward_query(Message query, SocketAddress to, std::shared_ptr<Port> port,
                            Shares::Lease lease);
@@ -372,7 +349,7 @@ void Server::State::handle_datagram(std::string_view packet, const SocketAddress
   if (query->response) return;
   std::optional<Message> reply = resolver.resolve_local(*query);
   Shares::Lease lease;
-  if (!reply) lease = forwarded_queries.acquire(from.host());
+  if (!reply) lease = forwarded_queries.acquire(ip_of(from).to_string());
   if (lease) {
     tasks->spawn("DNS query",
                  forward_query(std::move(*query), from, port.shared_from_this(), std::move(lease)));
@@ -389,7 +366,7 @@ Task<void> Server::State::forward_query(Message query, SocketAddress to, std::sh
     if (!reply) reply = server_failure(query);
     const std::string packet = encode(*reply, datagram_limit(query));
     (void)::sendto(port->datagrams.native_handle(), packet.data(), packet.size(), MSG_DONTWAIT,
-                   &to.any, to.size());
+                   to.data(), to.size());
   } catch (...) {
     contain_exception(env, "dns", "query");
   }
@@ -421,9 +398,9 @@ Task<void> Server::State::accept(Port* port) {
   for (;;) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
     SocketAddress peer{};
-    socklen_t size = sizeof peer;
+    socklen_t size = peer.capacity();
     const int fd =
-        ::accept4(listener->native_handle(), &peer.any, &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
+        ::accept4(listener->native_handle(), peer.data(), &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
       // Without a free descriptor, the connection stays in the backlog and the socket readable.
       if (errno != EAGAIN && errno != ECONNABORTED) co_await env.clock->sleep_for(100ms);
@@ -432,7 +409,7 @@ Task<void> Server::State::accept(Port* port) {
     // The address family does not matter for reads and writes.
     asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
     if (!admits(*port, peer)) continue;
-    Task<void> serving = serve_stream(std::move(socket), streams.acquire(peer.host()));
+    Task<void> serving = serve_stream(std::move(socket), streams.acquire(ip_of(peer).to_string()));
     tasks->spawn("DNS connection", contain(env, "dns", "connection", std::move(serving)));
   }
 }
@@ -463,10 +440,6 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
 }
 
 }  // namespace
-
-Task<void> Server::State::serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease) {
-  co_await race(answer_queries(&socket, &lease), lease.revoked());
-}
 
 Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease) {
   for (;;) {

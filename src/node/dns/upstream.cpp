@@ -21,11 +21,6 @@ constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 
 constexpr Duration kReloadPeriod = 30s, kReloadPeriodAfterFailure = 1s;
 constexpr std::size_t kMaxAttempts = 3;
 
-asio::ip::address address_of(const Nameserver& server) {
-  if (server.address.v6) return asio::ip::address_v6(server.address.bytes, server.zone);
-  return asio::ip::address_v4(server.address.v4_value());
-}
-
 Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
 
 // Datagrams can be spoofed, so accept only a response that matches the query.
@@ -81,6 +76,11 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
 }
 
 }  // namespace
+
+asio::ip::address address_of(const Nameserver& server) {
+  if (server.address.v6) return asio::ip::address_v6(server.address.bytes, server.zone);
+  return asio::ip::address_v4(server.address.v4_value());
+}
 
 Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
     : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}

@@ -2,6 +2,7 @@
 // truncated.
 #pragma once
 
+#include <boost/asio/ip/address.hpp>
 #include <map>
 #include <string>
 #include <vector>
@@ -19,6 +20,8 @@ struct Nameserver {
   unsigned zone = 0;  // the interface index of a link-local address
   bool operator==(const Nameserver&) const = default;
 };
+
+asio::ip::address address_of(const Nameserver& server);
 
 // Nameservers that override resolv.conf, additional hosts, and rewritten names.
 struct Settings {
