@@ -14,7 +14,7 @@ class HealthPorts::Port final : public http::Handler {
       : proxy_(proxy),
         port_(port),
         service_(std::move(service)),
-        server_(env, *this, options(address, port)) {}
+        server_(env, *this, {.address = address, .port = port, .name = "health check node port"}) {}
 
   Result<void> listen() { return server_.listen(); }
   Task<void> stop() { return server_.stop(Duration(0)); }
@@ -36,14 +36,6 @@ class HealthPorts::Port final : public http::Handler {
   }
 
  private:
-  static http::ServerOptions options(const std::string& address, std::uint16_t port) {
-    http::ServerOptions o;
-    o.address = address;
-    o.port = port;
-    o.name = "health check node port";
-    return o;
-  }
-
   const Healthz& proxy_;
   std::uint16_t port_;
   api::NamespacedName service_;

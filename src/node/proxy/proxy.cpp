@@ -188,7 +188,13 @@ struct Proxy::State {
       if (std::exchange(zone, label) == label) return;
       for (const Ptr<Service>& service : services.all()) mark_dirty(service->key());
     });
-    if (nodes) watch_nodes();
+    if (nodes) {
+      nodes->add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
+        if (addresses_of(*before) == addresses_of(*now)) return;
+        rebuild = true;
+        changed.notify_all();
+      });
+    }
     if (registry == nullptr) return;
     sync_duration = &registry->histogram("kubeproxy_sync_proxy_rules_duration_seconds",
                                          "SyncProxyRules latency in seconds",
@@ -196,14 +202,6 @@ struct Proxy::State {
                                           0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384});
     failures = &registry->counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total",
                                   "Cumulative proxy nftables sync failures");
-  }
-
-  void watch_nodes() {
-    nodes->add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
-      if (addresses_of(*before) == addresses_of(*now)) return;
-      rebuild = true;
-      changed.notify_all();
-    });
   }
 
   Task<void> run();
@@ -353,9 +351,7 @@ Task<bool> Proxy::State::sync() {
 // One Service must not block the others if the kernel has no memory for it.
 Task<bool> Proxy::State::write_without_largest(Table* table) {
   std::set<NamespacedName> removed;
-  for (;;) {
-    const std::optional<NamespacedName> key = table->remove_largest();
-    if (!key) break;
+  while (const std::optional<NamespacedName> key = table->remove_largest()) {
     removed.insert(*key);
     if (co_await write(table, true)) co_return true;
   }

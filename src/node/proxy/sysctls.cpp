@@ -14,8 +14,8 @@ constexpr const char* kConntrackMax = "net/netfilter/nf_conntrack_max";
 constexpr const char* kConntrackBuckets = "net/netfilter/nf_conntrack_buckets";
 
 std::int64_t read_limit(const std::string& name) {
-  const Result<std::string> text = files::read("/proc/sys/" + name);
-  return text ? parse_integer<std::int64_t>(trim(*text)).value_or(0) : 0;
+  const std::string text = files::read_or_empty("/proc/sys/" + name);
+  return parse_integer(trim(text)).value_or(0);
 }
 
 }  // namespace

@@ -67,8 +67,7 @@ void allow_own_sources(const LocalNode& node, ServicePort& port) {
   };
   if (std::ranges::none_of(port.source_ranges, has_node)) return;
   for (const IpAddress& a : port.load_balancer_ips) {
-    if (is_own(node, a))
-      port.source_ranges.push_back({a, static_cast<std::uint8_t>(a.v6 ? 128 : 32)});
+    if (is_own(node, a)) port.source_ranges.push_back(host_prefix(a));
   }
 }
 

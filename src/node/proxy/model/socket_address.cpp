@@ -3,9 +3,8 @@
 namespace skiff::proxy {
 
 SocketAddress socket_address(const Target& target) {
-  const auto& bytes = target.address.bytes;
-  if (target.address.v6) return {asio::ip::address_v6(bytes), target.port};
-  return {asio::ip::address_v4({bytes[0], bytes[1], bytes[2], bytes[3]}), target.port};
+  if (target.address.v6) return {asio::ip::address_v6(target.address.bytes), target.port};
+  return {asio::ip::address_v4(target.address.v4_value()), target.port};
 }
 
 Target target_of(const SocketAddress& address) {

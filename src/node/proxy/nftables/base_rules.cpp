@@ -203,9 +203,8 @@ void write_guards(nft::Batch& batch, const IpHeader& ip) {
   if (ip.v6) return;
   batch.add_chain("localnet", BaseChain{"filter", Hook::prerouting, nft::kPriorityRaw});
   Rule guard;
-  netlink::Bytes lo(16, 0);
-  lo[0] = 'l';
-  lo[1] = 'o';
+  netlink::Bytes lo{'l', 'o'};
+  lo.resize(16);
   guard.meta(Meta::iifname, Reg{0}).compare(Compare::neq, Reg{0}, lo);
   nft::match_range(guard, ip.destination, loopback_of(false), Compare::eq, kScratch);
   guard.verdict(drop()).comment("route_localnet is on: drop external traffic to 127.0.0.0/8");

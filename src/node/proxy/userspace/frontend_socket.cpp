@@ -1,4 +1,5 @@
 #include "userspace/frontend_socket.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -93,22 +94,18 @@ Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>
     return Error{Code::unavailable, "SCTP needs nftables"};
   }
   const int kind = (tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC | SOCK_NONBLOCK;
-  const int fd = ::socket(key.v6 ? AF_INET6 : AF_INET, kind, 0);
-  if (fd < 0) return errno_error(errno, "failed to open a socket");
-  IpAddress wildcard;
-  wildcard.v6 = key.v6;
-  const SocketAddress where = socket_address({key.address.value_or(wildcard), key.port});
-  Result<void> done = prepare(fd, key);
-  if (done) done = set_filter(fd, filter);
-  if (done && ::bind(fd, where.data(), static_cast<socklen_t>(where.size())) != 0) {
-    done = errno == EADDRINUSE
-               ? Result<void>(Error{Code::conflict, "the port is in use by another program"})
-               : Result<void>(errno_error(errno, "listening"));
+  UniqueFd socket(::socket(key.v6 ? AF_INET6 : AF_INET, kind, 0));
+  if (!socket) return errno_error(errno, "failed to open a socket");
+  const int fd = socket.get();
+  const SocketAddress where = socket_address({key.address.value_or(IpAddress{key.v6}), key.port});
+  SKIFF_CHECK(prepare(fd, key));
+  SKIFF_CHECK(set_filter(fd, filter));
+  if (::bind(fd, where.data(), static_cast<socklen_t>(where.size())) != 0) {
+    if (errno == EADDRINUSE) return Error{Code::conflict, "the port is in use by another program"};
+    return errno_error(errno, "listening");
   }
-  if (done && tcp && ::listen(fd, kBacklog) != 0) done = errno_error(errno, "listening");
-  if (done) return fd;
-  ::close(fd);
-  return done.error();
+  if (tcp && ::listen(fd, kBacklog) != 0) return errno_error(errno, "listening");
+  return socket.release();
 }
 
 std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6,

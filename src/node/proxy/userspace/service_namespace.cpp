@@ -33,8 +33,6 @@ Prefix link_address(bool v6, std::uint64_t which) {
   return {netlink::nth_address(range, which), range.length};
 }
 
-Result<void> set_link_up(Route& route, int link) { return route.change_link(link, {.up = true}); }
-
 // Enables IPv6 without autoconfiguration and without the delay of duplicate address detection.
 Result<void> prepare_v6(const std::string& link) {
   const std::string base = "net/ipv6/conf/" + link;
@@ -118,9 +116,9 @@ Result<void> ServiceNamespace::reconnect() {
     SKIFF_CHECK(prepare_v6(kOuter));
     SKIFF_CHECK(netlink::in_netns(path(), [] { return prepare_v6(kInner); }));
   }
-  SKIFF_CHECK(set_link_up(inside, 1));
-  SKIFF_CHECK(set_link_up(inside, inner_));
-  SKIFF_CHECK(set_link_up(outside, outer_));
+  SKIFF_CHECK(inside.change_link(1, {.up = true}));
+  SKIFF_CHECK(inside.change_link(inner_, {.up = true}));
+  SKIFF_CHECK(outside.change_link(outer_, {.up = true}));
   for (const bool v6 : {false, true}) {
     if (!(v6 ? v6_ : v4_)) continue;
     SKIFF_CHECK(outside.add_address(outer_, link_address(v6, 1)));
@@ -150,11 +148,8 @@ Result<void> ServiceNamespace::set_addresses(const std::set<IpAddress>& addresse
   if (addresses == assigned_) return {};
   SKIFF_TRY(Route inside, Route::open(path()));
   SKIFF_TRY(Route outside, Route::open());
-  std::vector<IpAddress> obsolete;
-  for (const IpAddress& a : assigned_) {
-    if (!addresses.contains(a)) obsolete.push_back(a);
-  }
-  for (const IpAddress& a : obsolete) {
+  for (const IpAddress& a : std::set(assigned_)) {
+    if (addresses.contains(a)) continue;
     assigned_.erase(a);
     SKIFF_CHECK(change_address(inside, outside, a, false));
   }

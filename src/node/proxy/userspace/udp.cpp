@@ -197,20 +197,17 @@ void UdpProxy::close_stale_flows(const Descriptor* frontend, const std::set<Targ
   });
 }
 
-void UdpProxy::expire_idle() {
-  const TimePoint now = env_.clock->now();
-  std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone = now - entry.second->last_used >
-                      (entry.second->responded ? kRepliedTimeout : kUnrepliedTimeout);
-    if (gone) entry.second->socket.close();
-    return gone;
-  });
-}
-
 Task<void> UdpProxy::sweep() {
   while (!flows_.empty()) {
     co_await env_.clock->sleep_for(kSweepPeriod);
-    expire_idle();
+    const TimePoint now = env_.clock->now();
+    std::erase_if(flows_, [&](const auto& entry) {
+      Flow& flow = *entry.second;
+      const bool idle =
+          now - flow.last_used > (flow.responded ? kRepliedTimeout : kUnrepliedTimeout);
+      if (idle) flow.socket.close();
+      return idle;
+    });
   }
   sweeping_ = false;
 }

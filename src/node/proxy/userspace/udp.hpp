@@ -41,7 +41,6 @@ class UdpProxy {
   Task<void> relay_replies(Key key, std::shared_ptr<Flow> flow);
   void forget(const Key& key, const Flow* flow);
   Task<void> sweep();
-  void expire_idle();
 
   Env env_;
   TaskGroup& tasks_;
