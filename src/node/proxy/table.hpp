@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "health_ports.hpp"
-#include "model/host_ports.hpp"
 #include "model/local_node.hpp"
 #include "model/services.hpp"
 #include "nftables/apiserver_connections.hpp"

@@ -1,6 +1,5 @@
 #include "common/node_policy.hpp"
 
-#include "common/provisioned_volume.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/schema.hpp"

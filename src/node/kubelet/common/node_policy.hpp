@@ -6,8 +6,10 @@
 #include <string>
 #include <string_view>
 
+#include "common/api_types.hpp"
 #include "common/pod.hpp"
 #include "skiff/api/pod_security.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 
 namespace skiff::kubelet {
 
@@ -26,5 +28,11 @@ Result<void> check_node_policy(SecurityLevel level, corev1::Pod pod,
 // Above `privileged`, allows only CSI volumes and the local-path volumes in `storage_dir`.
 Result<void> check_volume_policy(SecurityLevel level, corev1::PersistentVolume volume,
                                  const std::string& storage_dir);
+
+// Recognizes the PersistentVolumes that the built-in local-path provisioner has made.
+inline bool is_provisioned(corev1::PersistentVolume volume) {
+  return volume.annotations()["pv.kubernetes.io/provisioned-by"] ==
+         wellknown::local_path::kProvisioner;
+}
 
 }  // namespace skiff::kubelet

@@ -5,7 +5,6 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "spec/container_config.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -5,7 +5,7 @@
 #include <filesystem>
 
 #include "common/pod_files.hpp"
-#include "spec/hostname.hpp"
+#include "spec/dns.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "common/pod.hpp"
-#include "prober/health.hpp"
+#include "prober/prober.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {

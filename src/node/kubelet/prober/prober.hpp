@@ -1,12 +1,13 @@
 // Startup, liveness and readiness probes of one pod's containers. Use on the node's strand.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 
-#include "prober/health.hpp"
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
@@ -14,6 +15,18 @@
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
+
+// Probe types and results.
+enum class ProbeType : std::uint8_t { startup, liveness, readiness };
+
+// The probe results of one running container.
+struct Health {
+  bool started = false;  // no startup probe, or it succeeded
+  bool ready = false;    // started, and no readiness probe or its last result was success
+  // The startup or liveness probe that reached its failureThreshold: the container must be killed.
+  std::optional<ProbeType> failed_probe;
+  bool operator==(const Health&) const = default;
+};
 
 // A running container.
 struct ProbeTarget {

@@ -3,7 +3,7 @@
 #include "common/node_policy.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "spec/admission.hpp"
-#include "spec/hostname.hpp"
+#include "spec/dns.hpp"
 #include "spec/resources.hpp"
 
 namespace skiff::kubelet {

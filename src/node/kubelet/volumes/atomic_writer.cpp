@@ -17,7 +17,7 @@
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "skiff/node/runtime/state_space.hpp"
-#include "volumes/mount_points.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {

@@ -10,7 +10,6 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/mount_points.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {

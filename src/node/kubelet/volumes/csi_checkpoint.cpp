@@ -13,7 +13,6 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
 

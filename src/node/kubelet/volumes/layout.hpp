@@ -5,7 +5,9 @@
 #include <string>
 
 #include <set>
+#include <vector>
 #include "common/api_types.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::kubelet {
 
@@ -66,5 +68,16 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
                             const std::string& allocatable_memory);
 // Also creates the path if its type says so.
 Result<void> ensure_host_path(corev1::HostPathVolumeSource source);
+
+// Finds mount points in the kernel's mount table, because accessing a network mount could hang on
+// its server. All functions block.
+
+// Mount points at and below `path`, the first one mounted first.
+std::vector<std::string> mounts_at(const std::string& path);
+bool is_mounted(const std::string& path);
+
+// conflict when something is mounted at or below `path`: removing files there would remove those of
+// a volume.
+Result<void> check_nothing_mounted(const std::string& path);
 
 }  // namespace skiff::kubelet

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "common/provisioned_volume.hpp"
+#include "common/node_policy.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"

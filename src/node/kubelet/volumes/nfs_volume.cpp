@@ -13,7 +13,6 @@
 #include "skiff/lib/http/addresses.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "volumes/layout.hpp"
-#include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -8,8 +8,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/node_policy.hpp"
 #include "common/node_selector.hpp"
-#include "common/provisioned_volume.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
@@ -22,7 +22,6 @@
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/local_volumes.hpp"
-#include "volumes/mount_points.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 

@@ -19,7 +19,7 @@
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
-#include "volumes/mount_points.hpp"
+#include "volumes/layout.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -7,7 +7,6 @@
 #include <utility>
 #include <vector>
 
-#include "model/host_ports.hpp"
 #include "model/services.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 

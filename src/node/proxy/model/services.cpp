@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -221,6 +222,63 @@ Backends categorize_endpoints(const std::vector<Endpoint>& endpoints,
       .cluster = targets(ready.empty() ? terminating : filter_by_hints(ready, topology)),
       .local = targets(local_ready.empty() ? local_terminating : local_ready),
       .has_endpoints = !ready.empty() || !terminating.empty()};
+}
+
+namespace {
+
+void add_ports(corev1::Container container, const IpAddress& pod_ip, std::vector<HostPort>& out) {
+  for (const auto port : container.ports()) {
+    const auto protocol = protocol_of(port.protocol());
+    if (!is_valid_port(port.host_port()) || !is_valid_port(port.container_port()) || !protocol)
+      continue;
+    HostPort h;
+    h.port = static_cast<std::uint16_t>(port.host_port());
+    h.protocol = *protocol;
+    h.target = {pod_ip, static_cast<std::uint16_t>(port.container_port())};
+    if (!port.host_ip().empty()) {
+      const auto address = IpAddress::parse(port.host_ip());
+      if (!address || address->v6 != pod_ip.v6) continue;
+      if (!address->unspecified()) h.host_ip = *address;
+    }
+    out.push_back(h);
+  }
+}
+
+std::optional<IpAddress> pod_ip_of(corev1::PodStatus status, bool v6) {
+  for (const auto entry : status.pod_ips()) {
+    const auto address = IpAddress::parse(entry.ip());
+    if (address && address->v6 == v6) return *address;
+  }
+  const auto primary = IpAddress::parse(status.pod_ip());
+  if (primary && primary->v6 == v6) return *primary;
+  return std::nullopt;
+}
+
+}  // namespace
+
+std::vector<HostPort> host_ports(corev1::Pod pod, bool v6) {
+  std::vector<HostPort> out;
+  const auto ip = pod_ip_of(pod.status(), v6);
+  if (!ip || api::is_pod_terminal(pod) || pod.spec().host_network()) return out;
+  for (const auto container : pod.spec().containers()) add_ports(container, *ip, out);
+  for (const auto container : pod.spec().init_containers()) add_ports(container, *ip, out);
+  return out;
+}
+
+SocketAddress socket_address(const Target& target) {
+  if (target.address.v6) return {asio::ip::address_v6(target.address.bytes), target.port};
+  return {asio::ip::address_v4(target.address.v4_value()), target.port};
+}
+
+Target target_of(const SocketAddress& address) {
+  const asio::ip::address ip = address.address();
+  if (ip.is_v4()) return {IpAddress::v4(ip.to_v4().to_uint()), address.port()};
+  const asio::ip::address_v6 v6 = ip.to_v6();
+  if (v6.is_v4_mapped()) {
+    const auto inner = asio::ip::make_address_v4(asio::ip::v4_mapped, v6);
+    return {IpAddress::v4(inner.to_uint()), address.port()};
+  }
+  return {IpAddress{true, v6.to_bytes()}, address.port()};
 }
 
 }  // namespace skiff::proxy

@@ -2,6 +2,7 @@
 // Service port. Pure functions.
 #pragma once
 
+#include <boost/asio/ip/udp.hpp>
 #include <compare>
 #include <cstdint>
 #include <map>
@@ -10,6 +11,7 @@
 #include <vector>
 
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/lib/base/task.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::proxy {
@@ -118,5 +120,26 @@ struct Backends {
 // Ready endpoints; where there is none, those that serve while terminating (KEP-1669); narrowed by
 // hints when every ready endpoint has them (KEP-2433, KEP-3015).
 Backends categorize_endpoints(const std::vector<Endpoint>& endpoints, const NodeTopology& topology);
+
+// hostPort mappings from this node to its pods, with hostIP and protocol.
+struct HostPort {
+  std::optional<IpAddress> host_ip;  // empty: every address of the node
+  std::uint16_t port = 0;
+  Protocol protocol = Protocol::tcp;
+  Target target;
+
+  bool operator==(const HostPort&) const = default;
+};
+
+// Returns the pod's mappings in one IP family. Empty if it has no address of that family, has
+// terminated, or uses the host network.
+std::vector<HostPort> host_ports(corev1::Pod pod, bool v6 = false);
+
+// Conversions between Target and socket addresses.
+using SocketAddress = asio::ip::udp::endpoint;  // also used for TCP
+
+SocketAddress socket_address(const Target& target);
+// An IPv4-mapped IPv6 address becomes an IPv4 address.
+Target target_of(const SocketAddress& address);
 
 }  // namespace skiff::proxy

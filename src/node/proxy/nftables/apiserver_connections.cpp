@@ -7,7 +7,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include "model/socket_address.hpp"
+#include "model/services.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 

@@ -15,7 +15,6 @@
 #include <string_view>
 #include <vector>
 
-#include "model/host_ports.hpp"
 #include "model/services.hpp"
 #include "skiff/lib/linux/firewall.hpp"
 #include "skiff/lib/linux/ip_header.hpp"

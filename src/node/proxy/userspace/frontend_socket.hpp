@@ -5,7 +5,7 @@
 
 #include <vector>
 
-#include "model/socket_address.hpp"
+#include "model/services.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/linux/ranges.hpp"
 #include "userspace/frontends.hpp"

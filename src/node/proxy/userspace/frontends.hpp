@@ -9,7 +9,6 @@
 #include <set>
 #include <vector>
 
-#include "model/host_ports.hpp"
 #include "model/services.hpp"
 #include "skiff/lib/base/env.hpp"
 

@@ -1,7 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "spec/container_config.hpp"
-#include "spec/hostname.hpp"
+#include "spec/dns.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 #include "unit/node/kubelet/builders.hpp"
