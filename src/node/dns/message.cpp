@@ -17,14 +17,14 @@ Result<Name> name_from_text(std::string_view text) {
   while (!text.empty()) {
     const std::size_t end = std::min(text.find('.'), text.size());
     if (end == 0 || end > kMaxLabel || end + 1 == text.size()) {
-      return Error{Code::invalid, "not a domain name"};
+      return invalid("not a domain name");
     }
     name.push_back(static_cast<char>(end));
     name.append(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
   }
   name.push_back('\0');
-  if (name.size() > kMaxName) return Error{Code::invalid, "not a domain name: too long"};
+  if (name.size() > kMaxName) return invalid("not a domain name: too long");
   return name;
 }
 
@@ -79,8 +79,7 @@ constexpr Layout kLayouts[] = {
 };
 
 const Layout* layout_of(std::uint16_t type) {
-  const auto* it = std::find_if(std::begin(kLayouts), std::end(kLayouts),
-                                [&](const Layout& l) { return l.type == type; });
+  const auto* it = std::ranges::find_if(kLayouts, [&](const Layout& l) { return l.type == type; });
   return it == std::end(kLayouts) ? nullptr : it;
 }
 
@@ -190,8 +189,8 @@ class Writer {
   // The views must live as long as this.
   void name(std::string_view name) {
     while (name.size() > 1) {
-      const auto known = std::find_if(names_.begin(), names_.end(),
-                                      [&](const auto& n) { return n.first == name; });
+      const auto known =
+          std::ranges::find_if(names_, [&](const auto& n) { return n.first == name; });
       if (known != names_.end()) {
         append_u16(out_, static_cast<std::uint16_t>(0xc000U | known->second));
         return;

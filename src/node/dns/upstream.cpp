@@ -70,7 +70,7 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
   if (ec) co_return socket_error(ec);
   SKIFF_CO_TRY(auto message, parse_message(received));
   if (!matches_query(message, key, id)) {
-    co_return Error{Code::unavailable, "DNS: the response does not match the query"};
+    co_return unavailable("DNS: the response does not match the query");
   }
   co_return std::move(message);
 }
@@ -143,7 +143,7 @@ Task<Result<Message>> Upstream::exchange(QueryKey key) {
                                                                       : settings_.servers;
   const bool from_resolv_conf = servers == host_servers_;
   const std::size_t first = from_resolv_conf ? preferred_ : 0;
-  Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
+  Result<Message> answer = unavailable("DNS: no upstream server is configured");
   for (std::size_t i = 0; i < std::min(servers.size(), kMaxAttempts); ++i) {
     const std::size_t index = (first + i) % servers.size();
     answer = co_await query_server(servers[index], packet, key, query.id);

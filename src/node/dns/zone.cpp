@@ -46,9 +46,9 @@ std::string dashed(const IpAddress& ip) {
 
 std::optional<IpAddress> undashed(std::string_view label) {
   std::string text(label);
-  std::replace(text.begin(), text.end(), '-', '.');
+  std::ranges::replace(text, '-', '.');
   if (const auto v4 = IpAddress::parse(text)) return *v4;
-  std::replace(text.begin(), text.end(), '.', ':');
+  std::ranges::replace(text, '.', ':');
   if (const auto v6 = IpAddress::parse(text)) return *v6;
   return std::nullopt;
 }

@@ -243,13 +243,13 @@ EvictionThresholds default_eviction_hard(std::int64_t memory_bytes) {
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {
   SKIFF_TRY(const Value document, api::parse_yaml(text));
   if (api::kubeletconfigv1::KubeletConfiguration(document).kind() != "KubeletConfiguration") {
-    return Error{Code::bad_request, "expected a document of the kind KubeletConfiguration"};
+    return bad_request("expected a document of the kind KubeletConfiguration");
   }
   std::vector<std::string> ignored;
   for (const auto& [key, value] : document.members()) {
     const std::string name(key);
-    const auto* field = std::find_if(std::begin(kFields), std::end(kFields),
-                                     [&](const Field& f) { return f.name == name; });
+    const auto* field =
+        std::ranges::find_if(kFields, [&](const Field& f) { return f.name == name; });
     if (field == std::end(kFields)) {
       ignored.push_back(name);
     } else {

@@ -51,8 +51,7 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
   SKIFF_CO_TRY(Plugin plugin, grpc::decode<PluginInfo>(response));
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
   const auto handler = handlers_.find(plugin.type);
-  Result<void> accepted =
-      Error{Code::invalid, "plugin type \"" + plugin.type + "\" is not supported"};
+  Result<void> accepted = invalid("plugin type \"" + plugin.type + "\" is not supported");
   if (handler != handlers_.end()) {
     accepted = co_await handler->second.added(plugin);
   }

@@ -311,9 +311,9 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   const auto responses = grpc::decode_response<AllocateResponse>(reply);
   if (!responses || responses->value.size() != 1) {
     allocations_.erase(allocations_.begin() + (allocation - allocations_.data()));
-    co_return responses ? Error{Code::invalid, "the device plugin of " + resource +
-                                                   " returned no container allocation response"}
-                        : annotate(responses.error(), "Allocate failed");
+    co_return responses
+        ? invalid("the device plugin of " + resource + " returned no container allocation response")
+        : annotate(responses.error(), "Allocate failed");
   }
   allocation->reply = responses->value.front();
   allocation->complete = true;

@@ -136,7 +136,7 @@ void DraManager::remove(const Plugin& driver) {
 Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) const {
   const auto known = drivers_.find(driver);
   if (known != drivers_.end() && !known->second.empty()) return known->second.back();
-  return Error{Code::unavailable, "DRA driver " + driver + " is not registered"};
+  return unavailable("DRA driver " + driver + " is not registered");
 }
 
 // Fails unless the pod may use the claim on this node.
@@ -150,9 +150,9 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
   if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + name);
   const auto is_this_pod = [&](auto consumer) { return consumer.uid() == pod->uid(); };
   if (!(*claim)->status().reserved_for().find_if(is_this_pod).is_set()) {
-    co_return Error{Code::unavailable, "pod " + pod->name() + " (" + pod->uid() +
-                                           ") is not allowed to use ResourceClaim " + name + " (" +
-                                           (*claim)->uid() + ")"};
+    co_return unavailable("pod " + pod->name() + " (" + pod->uid() +
+                          ") is not allowed to use ResourceClaim " + name + " (" + (*claim)->uid() +
+                          ")");
   }
   // A pod keeps its claim after a reboot, even if labels or owners have changed.
   const auto known = claims_.find((*claim)->uid());
@@ -193,9 +193,9 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
     for (const auto& [uid, claim] : claims_) {
       if (uid == object->uid() || claim.name != object->name() || claim.ns != object->ns())
         continue;
-      co_return Error{Code::unavailable,
-                      "old ResourceClaim with same name " + claim.name + " and different UID " +
-                          uid + " still exists (a force-deleted pod has not terminated yet)"};
+      co_return unavailable("old ResourceClaim with same name " + claim.name +
+                            " and different UID " + uid +
+                            " still exists (a force-deleted pod has not terminated yet)");
     }
     Claim& claim = claims_[object->uid()];
     claim.uid = object->uid();
@@ -239,13 +239,13 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
   for (const std::string& uid : claims) {
     const auto result = results.value.find(uid);
     if (result == results.value.end()) {
-      co_return Error{Code::invalid, method + " skipped ResourceClaim " + claims_.at(uid).name};
+      co_return invalid(method + " skipped ResourceClaim " + claims_.at(uid).name);
     }
     SKIFF_CO_TRY(const PrepareResult one, prepares ? grpc::decode<PrepareResult>(result->second)
                                                    : grpc::decode<UnprepareResult>(result->second));
     if (!one.error.empty()) {
-      co_return Error{Code::unavailable, method + " failed for ResourceClaim " +
-                                             claims_.at(uid).name + ": " + one.error};
+      co_return unavailable(method + " failed for ResourceClaim " + claims_.at(uid).name + ": " +
+                            one.error);
     }
     if (prepares) claims_.at(uid).devices[driver].clear();
     for (const DraDevice& d : one.devices)
@@ -300,7 +300,7 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
   std::vector<std::string> names;  // unique CDI device names
   for (const auto& [name, request] : requests) {
     const auto devices = prepared_devices(*pod, name, request);
-    if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};
+    if (!devices) co_return unavailable("ResourceClaim " + name + " is not prepared");
     for (const auto& [driver, device] : *devices) {
       for (const std::string& id : device->cdi) {
         if (std::ranges::find(names, id) == names.end()) names.push_back(id);

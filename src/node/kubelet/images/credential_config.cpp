@@ -21,7 +21,7 @@ constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 Result<void> check_known(const std::string& field, const Value& value,
                          std::initializer_list<std::string_view> known) {
   for (const auto& [name, ignored] : value.members()) {
-    if (std::find(known.begin(), known.end(), name) == known.end()) {
+    if (std::ranges::find(known, name) == known.end()) {
       return field_error(field, "unknown field \"" + std::string(name) + "\"");
     }
   }
@@ -118,7 +118,7 @@ Result<std::vector<std::string>> config_files(const std::string& path) {
     if (extension == ".yaml" || extension == ".yml" || extension == ".json")
       files.push_back(entry.path());
   }
-  std::sort(files.begin(), files.end());
+  std::ranges::sort(files);
   if (files.empty()) return Error{Code::not_found, path + ": no configuration files found"};
   return files;
 }
@@ -143,7 +143,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
       const std::string field = fmt::format("providers[{}]", index++);
       SKIFF_TRY(auto provider, annotate(read_provider(field, value, bin_dir), file));
       const auto same = [&](const CredentialProvider& p) { return p.name == provider.name; };
-      if (std::any_of(out.begin(), out.end(), same)) {
+      if (std::ranges::any_of(out, same)) {
         return field_error(file, "duplicate provider name \"" + provider.name + "\"");
       }
       out.push_back(std::move(provider));

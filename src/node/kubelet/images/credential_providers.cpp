@@ -39,7 +39,7 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
   // Unparsable output may contain credentials, so keep it out of the error.
   auto response = api::parse_json(result.output);
   if (!response || CredentialProviderResponse(*response).kind() != "CredentialProviderResponse") {
-    return Error{Code::invalid, "printed no CredentialProviderResponse"};
+    return invalid("printed no CredentialProviderResponse");
   }
   const std::string version = CredentialProviderResponse(*response).api_version();
   if (version != provider.api_version) {
@@ -59,7 +59,7 @@ Task<runtime::Keyring> CredentialProviders::credentials(PodPtr pod, std::string 
   for (const CredentialProvider& provider : providers_) {
     const auto matches = [&](const std::string& p) { return runtime::image_matches(p, image); };
     const auto& patterns = provider.match_images;
-    if (std::none_of(patterns.begin(), patterns.end(), matches)) continue;
+    if (std::ranges::none_of(patterns, matches)) continue;
     const auto keys = co_await credentials_from(&provider, pod, image);
     if (keys) {
       all.add(*keys);

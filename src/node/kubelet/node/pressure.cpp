@@ -54,8 +54,8 @@ constexpr SignalDefinition kSignals[] = {
 };
 
 const SignalDefinition* find_signal(std::string_view name) {
-  const auto* it = std::find_if(std::begin(kSignals), std::end(kSignals),
-                                [&](const SignalDefinition& s) { return s.name == name; });
+  const auto* it =
+      std::ranges::find_if(kSignals, [&](const SignalDefinition& s) { return s.name == name; });
   return it == std::end(kSignals) ? nullptr : it;
 }
 

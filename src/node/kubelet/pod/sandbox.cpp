@@ -21,8 +21,8 @@ Result<network::Bandwidth> bandwidth_of(corev1::Pod pod) {
     const auto rate = api::Quantity::parse(text);
     constexpr std::int64_t kMin = 1'000, kMax = 1'000'000'000'000'000;  // as upstream
     if (!rate || rate->value() < kMin || rate->value() > kMax) {
-      return Error{Code::invalid, std::string("annotation ") + name + ": \"" + text +
-                                      "\" is not a rate between 1k and 1P bits per second"};
+      return invalid(std::string("annotation ") + name + ": \"" + text +
+                     "\" is not a rate between 1k and 1P bits per second");
     }
     *to = static_cast<std::uint64_t>(rate->value());
   }

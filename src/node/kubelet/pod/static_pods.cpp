@@ -61,7 +61,7 @@ Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::
   SKIFF_TRY(Value value, api::parse_yaml(text));
   const corev1::Pod manifest(value);
   if (manifest.kind() != "Pod" || manifest.name().empty()) {
-    return Error{Code::invalid, "the manifest must be a Pod with a name"};
+    return invalid("the manifest must be a Pod with a name");
   }
   const api::Resource& resource = *api::find_resource("", "v1", "pods");
   SKIFF_CHECK(api::decode(*resource.type, value, nullptr));

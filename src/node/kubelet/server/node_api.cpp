@@ -22,7 +22,7 @@ Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query, 
   if (text == nullptr || text->empty()) return std::optional<std::int64_t>();
   const auto value = parse_integer(*text);
   if (!value || *value < minimum) {
-    return Error{Code::bad_request, std::string(name) + ": invalid value \"" + *text + "\""};
+    return bad_request(std::string(name) + ": invalid value \"" + *text + "\"");
   }
   return value;
 }

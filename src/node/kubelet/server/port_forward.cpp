@@ -14,7 +14,7 @@ constexpr std::size_t kMaxPorts = 128;  // each has two channels, whose numbers 
 Result<std::uint16_t> parse_port(std::string_view text) {
   const std::uint16_t port = parse_integer<std::uint16_t>(text).value_or(0);
   if (port == 0) {
-    return Error{Code::bad_request, "unable to parse \"" + std::string(text) + "\" as a port"};
+    return bad_request("unable to parse \"" + std::string(text) + "\" as a port");
   }
   return port;
 }

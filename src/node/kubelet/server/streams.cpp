@@ -42,11 +42,11 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
                                             std::string* chosen) {
   const auto offers = http::offers_of(request.headers, kVersionHeader);
   if (request.headers.get("Upgrade") != kSpdy) {
-    co_return Error{Code::bad_request, "Upgrade request required: WebSocket or SPDY/3.1"};
+    co_return bad_request("Upgrade request required: WebSocket or SPDY/3.1");
   }
   if (offers.empty()) {
-    co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
-                                           " does not exist in request"};
+    co_return bad_request("unable to upgrade: header " + std::string(kVersionHeader) +
+                          " does not exist in request");
   }
   const auto offer = std::ranges::find_first_of(offers, supported);
   if (offer == offers.end()) {
@@ -99,10 +99,9 @@ Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
   constexpr std::string_view kTypes[kRoles] = {"stdin", "stdout", "stderr", "error", "resize"};
   while (count > 0) {
     SKIFF_CO_TRY(const auto event, co_await channels->link->next());
-    const auto type =
-        std::find(std::begin(kTypes), std::end(kTypes), event.headers.get("streamType"));
+    const auto type = std::ranges::find(kTypes, event.headers.get("streamType"));
     if (event.type != Channels::Event::Type::opened || type == std::end(kTypes)) {
-      co_return Error{Code::bad_request, "the client sent data before opening its streams"};
+      co_return bad_request("the client sent data before opening its streams");
     }
     auto& number = channels->numbers[static_cast<std::size_t>(type - std::begin(kTypes))];
     if (!number) --count;
@@ -184,7 +183,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   exec_request.tty = options.tty;
   exec_request.stdin_open = options.in;
   if (!options.in && !options.out && !options.err) {
-    co_return Error{Code::bad_request, "you must specify at least 1 of stdin, stdout, stderr"};
+    co_return bad_request("you must specify at least 1 of stdin, stdout, stderr");
   }
   const auto status = runtime_.container_status(id);
   if (!status || status->state != runtime::ContainerState::running) {
@@ -227,7 +226,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
                  http::choose_subprotocol(request, kForwardProtocols));
     const bool tunnelled = subprotocol.protocol.starts_with(kSpdy);
     if (!tunnelled && ports.empty()) {
-      co_return Error{Code::bad_request, "query parameter \"port\" is required"};
+      co_return bad_request("query parameter \"port\" is required");
     }
     SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env_, std::move(request), exchange,
                                                                std::string(subprotocol.protocol)));

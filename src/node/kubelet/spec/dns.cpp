@@ -14,7 +14,7 @@ constexpr std::size_t kMaxServers = 3, kMaxSearches = 32, kMaxSearchBytes = 2048
 constexpr std::size_t kMaxDomainBytes = 253;  // some versions of glibc abort on a longer one
 
 void add_once(std::vector<std::string>& list, const std::string& item) {
-  if (std::find(list.begin(), list.end(), item) == list.end()) list.push_back(item);
+  if (std::ranges::find(list, item) == list.end()) list.push_back(item);
 }
 
 std::string_view name_of_option(std::string_view option) {

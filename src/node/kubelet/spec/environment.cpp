@@ -15,7 +15,7 @@ namespace {
 
 std::string upper_name(const std::string& service) {
   std::string out = upper(service);
-  std::replace(out.begin(), out.end(), '-', '_');
+  std::ranges::replace(out, '-', '_');
   return out;
 }
 
@@ -132,7 +132,7 @@ Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* o
 Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeySelector ref,
                                                     const EnvironmentSources* sources) {
   const auto& path = ref.path();
-  Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
+  Result<std::string> text = invalid("this node does not support fileKeyRef");
   if (sources->read_file) {
     text = co_await sources->read_file(pod, ref.volume_name(), path);
   }
@@ -399,7 +399,7 @@ Result<std::optional<std::string>> env_file_value(std::string_view text, std::st
     const std::string_view value = whole.substr(begin, end - begin);
     text = whole.substr(end + 1);
     const std::string_view after = skip_blank(next_token(text, '\n'));
-    number += static_cast<int>(std::count(value.begin(), value.end(), '\n'));
+    number += static_cast<int>(std::ranges::count(value, '\n'));
     if (!after.empty() && after.front() != '#') {
       return parse_error(number, "unexpected content after closing quote");
     }

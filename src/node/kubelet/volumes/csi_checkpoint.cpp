@@ -121,7 +121,7 @@ std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root) {
 
 bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& checkpoint) {
   const std::vector<CsiCheckpoint> all = read_all_csi_checkpoints(root);
-  return std::any_of(all.begin(), all.end(), [&](const CsiCheckpoint& r) {
+  return std::ranges::any_of(all, [&](const CsiCheckpoint& r) {
     return r.key() == checkpoint.key() && r.uid != checkpoint.uid;
   });
 }

@@ -154,7 +154,7 @@ Task<Result<CsiNodeInfo>> CsiDriver::node_info() {
   SKIFF_CO_TRY(CsiNodeInfo out,
                grpc::decode_response<csiv1::NodeInfo>(co_await call("NodeGetInfo", "")));
   if (out.node_id.empty()) {
-    co_return Error{Code::invalid, "driver " + name_ + " returned no node ID"};
+    co_return invalid("driver " + name_ + " returned no node ID");
   }
   co_return out;
 }

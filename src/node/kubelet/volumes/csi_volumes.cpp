@@ -237,13 +237,13 @@ Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
                            "the node has reached its volume attachment limit");
     }
     const auto& reason = status.attach_error().message();
-    co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
-                                           (reason.empty() ? "" : ": " + reason)};
+    co_return unavailable("volume " + r.name + " is not attached to this node yet" +
+                          (reason.empty() ? "" : ": " + reason));
   }
   if (!is_attached_and_in_use(*node, mount->checkpoint.key())) {
     objects_.use(r.uid, nodes.ref().at(node_key));
-    co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet: " +
-                                           "waiting for the Node's status to list it"};
+    co_return unavailable("volume " + r.name + " is not attached to this node yet: " +
+                          "waiting for the Node's status to list it");
   }
   mount->attachment_uid = attachment->uid();
   mount->volume.publish_context = to_strings(status.attachment_metadata());

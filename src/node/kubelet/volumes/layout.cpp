@@ -243,7 +243,7 @@ std::vector<std::string> mounts_at(const std::string& path) {
 
 bool is_mounted(const std::string& path) {
   const std::vector<std::string> points = mounts_at(path);
-  return std::find(points.begin(), points.end(), real_path(path)) != points.end();
+  return std::ranges::find(points, real_path(path)) != points.end();
 }
 
 Result<void> check_nothing_mounted(const std::string& path) {

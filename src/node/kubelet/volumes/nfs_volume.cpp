@@ -36,7 +36,7 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
   options.push_back("addr=" + address);
   options.push_back(std::string("clientaddr=") + (ipv6 ? "::" : "0.0.0.0"));  // no callbacks
   std::vector<std::string> versions = {"vers=4.2", "vers=4.1", "vers=4.0"};
-  if (std::any_of(options.begin(), options.end(), is_version_option)) versions = {""};
+  if (std::ranges::any_of(options, is_version_option)) versions = {""};
   int error = 0;
   for (const std::string& version : versions) {
     const std::string data = join(options, ",") + (version.empty() ? "" : "," + version);
@@ -45,9 +45,9 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
     if (error != EPROTONOSUPPORT && error != EINVAL) break;
   }
   if (error == ENODEV) {
-    return Error{Code::unavailable,
-                 "no NFS client: the kernel lacks NFS support and mount.nfs was not found; install "
-                 "nfs-common (Debian)"};
+    return unavailable(
+        "no NFS client: the kernel lacks NFS support and mount.nfs was not found; install "
+        "nfs-common (Debian)");
   }
   return errno_error(error, "mount " + source);
 }

@@ -178,7 +178,7 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
   w.add_to_set(std::move(ip));
   // A cluster IP that is its own endpoint is assigned to every node (DNS).
   const Target itself{port.cluster_ip, port.port};
-  if (std::find(cluster.targets.begin(), cluster.targets.end(), itself) != cluster.targets.end()) {
+  if (std::ranges::find(cluster.targets, itself) != cluster.targets.end()) {
     w.add_to_set(w.slot("held", port.cluster_ip));
   }
   w.add_pool(cluster);

@@ -91,7 +91,7 @@ Result<void> set_filter(int fd, const std::vector<sock_filter>& filter) {
 Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>& filter) {
   const bool tcp = key.protocol == Protocol::tcp;
   if (!tcp && key.protocol != Protocol::udp) {
-    return Error{Code::unavailable, "SCTP needs nftables"};
+    return unavailable("SCTP needs nftables");
   }
   const int kind = (tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC | SOCK_NONBLOCK;
   UniqueFd socket(::socket(key.v6 ? AF_INET6 : AF_INET, kind, 0));

@@ -8,8 +8,7 @@ void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& loc
                    bool has_endpoints, Frontends& out) {
   const Target itself{port.cluster_ip, port.port};
   // A cluster IP that is its own endpoint is assigned to every node (DNS).
-  const bool on_node =
-      std::find(cluster.targets.begin(), cluster.targets.end(), itself) != cluster.targets.end();
+  const bool on_node = std::ranges::find(cluster.targets, itself) != cluster.targets.end();
   if (!on_node) out.addresses.insert(port.cluster_ip);
   const auto open = [&](std::optional<IpAddress> address, std::uint16_t number, Frontend frontend) {
     if (!has_endpoints) return;

@@ -67,7 +67,7 @@ void open_all(const KernelState& kernel_state, std::vector<OpenRequest>& request
   (void)open(true);
   const Result<void> entered = kernel_state.netns ? netlink::in_netns(kernel_state.netns->path(),
                                                                       [&] { return open(false); })
-                                                  : Error{Code::unavailable, kernel_state.failure};
+                                                  : unavailable(kernel_state.failure);
   if (entered) return;
   for (OpenRequest& o : requests) {
     if (!o.on_host) o.socket = entered.error();
