@@ -93,8 +93,8 @@ class Kubelet::Impl {
                  node_.allocatable(),
                  allocations_,
                  node_.pressures(),
-                 &devices_,
-                 &dra_,
+                 devices_,
+                 dra_,
                  [this] { return workers(); }},
         api_(
             env, client, options_, runtime, images, volumes_,

@@ -223,16 +223,12 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   const auto devices = ctx_.volumes.devices(*pod, container);
   if (!devices) co_return report_failure(name, kConfigError, devices.error());
   config->devices.insert(config->devices.end(), devices->begin(), devices->end());
-  if (ctx_.devices != nullptr) {
-    const auto edits = co_await ctx_.devices->allocate(pod, name);
-    if (!edits) co_return report_failure(name, kConfigError, edits.error());
-    edits->apply(*config);
-  }
-  if (ctx_.claims != nullptr) {
-    const auto edits = co_await ctx_.claims->edits(pod, name);
-    if (!edits) co_return report_failure(name, kConfigError, edits.error());
-    edits->apply(*config);
-  }
+  const auto of_plugins = co_await ctx_.devices.allocate(pod, name);
+  if (!of_plugins) co_return report_failure(name, kConfigError, of_plugins.error());
+  of_plugins->apply(*config);
+  const auto of_claims = co_await ctx_.claims.edits(pod, name);
+  if (!of_claims) co_return report_failure(name, kConfigError, of_claims.error());
+  of_claims->apply(*config);
   config->attempt = static_cast<std::uint32_t>(attempt);
   config->log_path = container_log_name(name, attempt);
   config->log_max_bytes = static_cast<std::uint64_t>(ctx_.options.log_max_bytes);

@@ -41,8 +41,8 @@ struct Context {
   const std::map<std::string, std::string>& allocatable;
   AllocationManager& allocations;
   const PressureSet& pressures;
-  DeviceManager* devices = nullptr;  // may be null
-  DraManager* claims = nullptr;
+  DeviceManager& devices;
+  DraManager& claims;
   std::function<PodWorkers()> workers = [] { return PodWorkers(); };
   bool rejects_for_shutdown = false;
 

@@ -14,8 +14,8 @@ bool is_first_admission(corev1::Pod pod) {
 
 // Counts as the scheduler does. A container waits for devices that an ended pod still has.
 std::optional<Rejection> check_plugin_devices(const Context& ctx, corev1::Pod pod) {
-  if (ctx.devices == nullptr || !is_first_admission(pod)) return std::nullopt;
-  for (const auto& [name, count] : ctx.devices->counts()) {
+  if (!is_first_admission(pod)) return std::nullopt;
+  for (const auto& [name, count] : ctx.devices.counts()) {
     const std::int64_t requested = requests_of(pod).of(name);
     const std::int64_t available =
         std::max<std::int64_t>(0, count.healthy - ctx.allocations.used_by_others(pod.uid(), name));

@@ -57,9 +57,8 @@ Task<TimePoint> PodWorker::sync_terminating() {
 }
 
 Task<bool> PodWorker::unprepare_claims() {
-  if (ctx_.claims == nullptr) co_return true;
   const std::string uid = pod_->uid();
-  const Result<void> done = co_await ctx_.claims->unprepare(uid);
+  const Result<void> done = co_await ctx_.claims.unprepare(uid);
   if (!done) pod_.log_warning("failed to release devices", done.error());
   co_return done.has_value();
 }
@@ -85,7 +84,7 @@ Task<bool> PodWorker::clean_up() {
   const bool unmounted = co_await volumes_.tear_down();
   const bool unprepared = co_await unprepare_claims();
   if (!stopped || !unmounted || !unprepared) co_return false;
-  if (ctx_.devices != nullptr) ctx_.devices->release(pod_->uid());
+  ctx_.devices.release(pod_->uid());
   co_return true;
 }
 
@@ -112,7 +111,7 @@ Task<void> PodWorker::remove_from_node() {
   // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.
   const TimePoint give_up = clock.now() + 1min;
   while (!co_await clean_up()) {
-    const bool has_claims = ctx_.claims != nullptr && ctx_.claims->has_prepared_claims(uid);
+    const bool has_claims = ctx_.claims.has_prepared_claims(uid);
     if (clock.now() >= give_up && !has_claims && !ctx_.volumes.has_csi_volumes(uid)) break;
     co_await clock.sleep_for(1s);
   }

@@ -9,12 +9,9 @@ namespace {
 
 void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
   for (const auto container : pod->spec().containers()) {
-    Value all = Value::array();
-    if (ctx.claims != nullptr) all = ctx.claims->health(*pod, container);
-    if (ctx.devices != nullptr) {
-      const Value plugin_health = ctx.devices->health(pod->uid(), container.name());
-      for (const Value& resource : plugin_health.items()) all.push_back(resource);
-    }
+    Value all = ctx.claims.health(*pod, container);
+    const Value plugin_health = ctx.devices.health(pod->uid(), container.name());
+    for (const Value& resource : plugin_health.items()) all.push_back(resource);
     if (!all.empty()) input.device_health.emplace(container.name(), std::move(all));
   }
 }
@@ -311,14 +308,12 @@ Task<Result<void>> PodWorker::create_sandbox() {
   }
   // Attaching a volume, and a driver that starts together with the pod, take a few attempts.
   SKIFF_CO_CHECK(co_await volumes_.mount(sandbox_failures_ >= 3));
-  if (ctx_.claims != nullptr) {
-    const PodPtr current = pod();
-    if (const Result<void> prepared = co_await ctx_.claims->prepare(current); !prepared) {
-      pod_.event("Warning", "FailedPrepareDynamicResources",
-                 "Failed to prepare dynamic resources: prepare dynamic resources: " +
-                     prepared.error().message);
-      co_return prepared;
-    }
+  const PodPtr current = pod();
+  if (const Result<void> prepared = co_await ctx_.claims.prepare(current); !prepared) {
+    pod_.event("Warning", "FailedPrepareDynamicResources",
+               "Failed to prepare dynamic resources: prepare dynamic resources: " +
+                   prepared.error().message);
+    co_return prepared;
   }
   const Result<void> created = co_await sandbox_.create();
   if (!created) {

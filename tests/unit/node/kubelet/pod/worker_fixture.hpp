@@ -65,8 +65,11 @@ struct Node {
   std::map<std::string, std::string> allocatable;
   AllocationManager allocations{allocatable};
   PressureSet pressures;
-  Context context{loop.env, api,    runtime, nullptr,  options,     objects,     volumes,  puller,
-                  statuses, events, probes,  services, allocatable, allocations, pressures};
+  DeviceManager devices{loop.env, options};
+  DraManager claims{loop.env, api, options};
+  Context context{loop.env,    api,         runtime,   nullptr, options, objects,
+                  volumes,     puller,      statuses,  events,  probes,  services,
+                  allocatable, allocations, pressures, devices, claims};
   std::unique_ptr<PodWorker> worker;
   bool ended = false;
   skiff::test::Tasks tasks{loop};
