@@ -5,13 +5,8 @@
 
 namespace skiff::dns {
 
-namespace {
-
-constexpr std::size_t kMaxLabel = 63, kMaxName = 255;
-
-}  // namespace
-
 Result<Name> name_from_text(std::string_view text) {
+  constexpr std::size_t kMaxLabel = 63, kMaxName = 255;
   if (text.ends_with('.')) text.remove_suffix(1);
   Name name;
   while (!text.empty()) {
@@ -265,16 +260,20 @@ class Writer {
   bool full_ = false;
 };
 
+// The header's one-bit flags.
+constexpr std::pair<bool Message::*, unsigned> kFlags[] = {{&Message::response, 0x8000},
+                                                           {&Message::authoritative, 0x0400},
+                                                           {&Message::truncated, 0x0200},
+                                                           {&Message::recursion_desired, 0x0100},
+                                                           {&Message::recursion_available, 0x0080},
+                                                           {&Message::authentic_data, 0x0020},
+                                                           {&Message::checking_disabled, 0x0010}};
+
 std::uint16_t flags_of(const Message& m, bool truncated) {
-  unsigned flags = static_cast<unsigned>(m.rcode) & 0xfU;
-  flags |= (m.opcode & 0xfU) << 11U;
-  if (m.response) flags |= 0x8000U;
-  if (m.authoritative) flags |= 0x0400U;
-  if (truncated) flags |= 0x0200U;
-  if (m.recursion_desired) flags |= 0x0100U;
-  if (m.recursion_available) flags |= 0x0080U;
-  if (m.authentic_data) flags |= 0x0020U;
-  if (m.checking_disabled) flags |= 0x0010U;
+  unsigned flags = (static_cast<unsigned>(m.rcode) & 0xfU) | (m.opcode & 0xfU) << 11U;
+  for (const auto& [flag, bit] : kFlags) {
+    if (flag == &Message::truncated ? truncated : m.*flag) flags |= bit;
+  }
   return static_cast<std::uint16_t>(flags);
 }
 
@@ -307,14 +306,8 @@ Result<Message> parse_message(std::string_view packet) {
   Message m;
   m.id = in.u16();
   const std::uint16_t flags = in.u16();
-  m.response = (flags & 0x8000U) != 0;
+  for (const auto& [flag, bit] : kFlags) m.*flag = (flags & bit) != 0;
   m.opcode = static_cast<std::uint8_t>(flags >> 11U & 0xfU);
-  m.authoritative = (flags & 0x0400U) != 0;
-  m.truncated = (flags & 0x0200U) != 0;
-  m.recursion_desired = (flags & 0x0100U) != 0;
-  m.recursion_available = (flags & 0x0080U) != 0;
-  m.authentic_data = (flags & 0x0020U) != 0;
-  m.checking_disabled = (flags & 0x0010U) != 0;
   m.rcode = static_cast<Rcode>(flags & 0xfU);
   const std::size_t questions = in.u16();
   const std::size_t answers = in.u16();

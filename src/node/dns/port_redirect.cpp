@@ -27,9 +27,7 @@ netlink::Bytes port_bytes(std::uint16_t port) {
 }
 
 netlink::Bytes address_bytes(const netlink::IpAddress& address) {
-  netlink::Bytes bytes;
-  nft::append_address(bytes, address);
-  return bytes;
+  return {address.view().begin(), address.view().end()};
 }
 
 nft::Rule match_original_port(const PortRewrite& rewrite, const netlink::IpAddress& address,

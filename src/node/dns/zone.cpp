@@ -214,8 +214,7 @@ class Zone::Lookup {
 
   void apex() {
     add(type::ns, name_server());
-    Record r = soa(question_.name);
-    add(type::soa, std::move(r.data));
+    add(type::soa, soa(question_.name).data);
   }
 
   // `labels`: [port and protocol, or hostname,] Service, namespace.

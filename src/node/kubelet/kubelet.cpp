@@ -232,10 +232,9 @@ class Kubelet::Impl {
     PluginWatcher::Handler storage;
     storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
     storage.removed = [this](Plugin p) -> Task<void> {
-      const Result<void> unregistered = co_await drivers_.remove(p.name);
-      if (!unregistered)
-        log::warn("kubelet", "failed to remove driver from CSINode",
-                  {{"error", unregistered.error()}});
+      const Result<void> done = co_await drivers_.remove(p.name);
+      if (!done)
+        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", done.error()}});
     };
     PluginWatcher::Handler devices;
     devices.added = [this](Plugin p) { return dra_.add(std::move(p)); };

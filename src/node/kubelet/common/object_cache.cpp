@@ -10,13 +10,8 @@ constexpr Duration kObjectPollPeriod = 1min, kFirstListTimeout = 10s;
 
 struct ObjectCache::Watched {
   Watched(Env env, client::Client& client, const client::Ref& ref)
-      : informer(env, client, ref.at(ref.ns, ""), by_name(ref.name)) {}
-
-  static client::ListOptions by_name(const std::string& name) {
-    client::ListOptions options;
-    if (!name.empty()) options.field_selector = "metadata.name=" + name;
-    return options;
-  }
+      : informer(env, client, ref.at(ref.ns, ""),
+                 {.field_selector = ref.name.empty() ? "" : "metadata.name=" + ref.name}) {}
 
   client::Informer informer;
   std::set<std::string> users;

@@ -27,9 +27,8 @@ void add_to_counter(const Env& env, const char* name, const char* help, Names la
 }
 
 const char* container_type(corev1::Pod pod, const std::string& name) {
-  const auto spec = pod.spec();
-  if (find_named(spec.ephemeral_containers(), name).is_set()) return "ephemeral_container";
-  return find_named(spec.init_containers(), name).is_set() ? "init_container" : "container";
+  if (is_ephemeral(pod, name)) return "ephemeral_container";
+  return is_init_container(pod, name) ? "init_container" : "container";
 }
 
 bool has_user_namespace(corev1::Pod pod) {

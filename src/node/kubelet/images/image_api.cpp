@@ -13,11 +13,6 @@ namespace {
 constexpr std::string_view kLayers = "/images/layers/";
 constexpr std::size_t kChunkBytes = 1U << 20U;
 
-// Empty at the end.
-Result<std::string> read_chunk(int fd, off_t from) {
-  return files::read_at(fd, static_cast<std::uint64_t>(from), kChunkBytes, "a layer");
-}
-
 template <class T>
 http::Response image_response(std::vector<T> items) {
   return http::Response::json(200, api::record_json(api::ItemList<T>{std::move(items)}));
@@ -60,7 +55,9 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
   http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
-    auto chunk = co_await blocking->run([fd = file.get(), from] { return read_chunk(fd, from); });
+    auto chunk = co_await blocking->run([fd = file.get(), from] {
+      return files::read_at(fd, static_cast<std::uint64_t>(from), kChunkBytes, "a layer");
+    });
     if (!chunk) {
       exchange->abort();
       co_return;

@@ -15,10 +15,6 @@ constexpr Duration kUnreachablePeriod = 5min;
 constexpr Duration kConnectTimeout = 1s;  // a slower peer is no better than the registry
 constexpr Duration kResponseTimeout = 3s;
 
-http::ClientOptions client_options(const http::TlsClientOptions& tls) {
-  return http::ClientOptions{.tls = tls, .connect_timeout = kConnectTimeout};
-}
-
 bool has_image(corev1::Node node, const std::string& image) {
   for (const corev1::ContainerImage entry : node.status().images()) {
     for (const auto& text : entry.names()) {
@@ -64,7 +60,7 @@ PeerImageMirror::PeerImageMirror(Env env, client::TypedInformer<corev1::Node> no
       nodes_(nodes),
       own_name_(options.node_name),
       tls_{options.tls.client_ca_pem, options.client_identity},
-      http_(env, client_options(tls_)) {}
+      http_(env, {.tls = tls_, .connect_timeout = kConnectTimeout}) {}
 
 Result<void> PeerImageMirror::set_tls(std::string ca_pem, http::TlsIdentity identity) {
   tls_.ca_pem = std::move(ca_pem);

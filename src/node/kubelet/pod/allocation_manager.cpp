@@ -93,10 +93,6 @@ void AllocationManager::release(const std::string& uid) {
   if (allocated_.erase(uid) > 0) notify_waiters();
 }
 
-void AllocationManager::on_capacity(std::function<void(const std::string&)> callback) {
-  callback_ = std::move(callback);
-}
-
 void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority,
                                           bool guaranteed) {
   const auto [waiter, added] = waiting_.try_emplace(uid);

@@ -38,7 +38,9 @@ class AllocationManager {
   // `callback` notifies each waiting pod when resources are released, by priority, then
   // Guaranteed pods first, then by waiting time. The pod must check again, and wait again if
   // necessary.
-  void on_capacity(std::function<void(const std::string& uid)> callback);
+  void on_capacity(std::function<void(const std::string& uid)> callback) {
+    callback_ = std::move(callback);
+  }
   void wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed);
 
  private:

@@ -31,11 +31,6 @@ Result<runtime::Mount> write_mounted_file(const std::string& path, const std::st
   return mount;
 }
 
-bool has_managed_hosts_file(corev1::Container container) {
-  return std::ranges::none_of(container.volume_mounts(),
-                              [](corev1::VolumeMount m) { return m.mount_path() == "/etc/hosts"; });
-}
-
 }  // namespace
 
 Result<std::vector<runtime::Mount>> write_container_files(const std::string& pod_directory,
@@ -44,7 +39,8 @@ Result<std::vector<runtime::Mount>> write_container_files(const std::string& pod
                                                           const std::vector<std::string>& pod_ips,
                                                           const std::string& cluster_domain) {
   std::vector<runtime::Mount> mounts;
-  if (has_managed_hosts_file(container)) {
+  const auto is_hosts = [](corev1::VolumeMount m) { return m.mount_path() == "/etc/hosts"; };
+  if (std::ranges::none_of(container.volume_mounts(), is_hosts)) {
     const std::string text = hosts_file(pod, pod_ips, cluster_domain);
     SKIFF_TRY(mounts.emplace_back(),
               write_mounted_file(pod_directory + "/etc-hosts", text, 0644, "/etc/hosts"));

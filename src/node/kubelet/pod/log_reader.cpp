@@ -25,15 +25,11 @@ struct Line {
 };
 
 std::optional<Line> parse(std::string_view raw) {
-  Line line;
   const std::size_t a = raw.find(' ');
   const std::size_t b = a == std::string_view::npos ? a : raw.find(' ', a + 1);
   const std::size_t c = b == std::string_view::npos ? b : raw.find(' ', b + 1);
   if (c == std::string_view::npos) return std::nullopt;
-  line.time = raw.substr(0, a);
-  line.partial = raw.substr(b + 1, c - b - 1).substr(0, 1) == "P";
-  line.text = raw.substr(c + 1);
-  return line;
+  return Line{raw.substr(0, a), raw[b + 1] == 'P', raw.substr(c + 1)};
 }
 
 // With nine decimals, so that the lines of a log align. Runtimes may omit trailing zeros.

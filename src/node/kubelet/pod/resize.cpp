@@ -10,14 +10,10 @@ namespace {
 
 constexpr Duration kResizeRetryDelay = 5s;
 
-std::array<api::ListView<corev1::Container>, 2> resizable_containers(corev1::PodSpec spec) {
-  return {spec.containers(), spec.init_containers()};
-}
-
 PodRequirements requirements_in_spec(corev1::PodSpec spec) {
   PodRequirements out;
   if (spec.has_resources()) out.pod.emplace(spec.resources());
-  for (const auto list : resizable_containers(spec)) {
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
     for (const auto c : list) out.containers.emplace(c.name(), c.resources());
   }
   return out;
@@ -242,7 +238,7 @@ Task<Result<bool>> PodResize::apply(Observed observed) {
   bool complete = true;
   std::vector<std::string> changed;
   std::vector<Kill> kills;
-  for (const auto list : resizable_containers(pod_->spec())) {
+  for (const auto list : {pod_->spec().containers(), pod_->spec().init_containers()}) {
     for (const auto c : list) {
       const auto instance = containers_.newest(c.name());
       if (!instance || instance->state != runtime::ContainerState::running) continue;

@@ -199,11 +199,10 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
                        : accept_spdy_channels(env_, std::move(request), exchange, options);
   auto accepted = co_await race_for(std::move(accepting), quota->revoked());
   if (!accepted) co_return Error{Code::too_many_requests, "this node has too many streams"};
-  Result<RemoteChannels>& channels = *accepted;
-  if (!channels) co_return channels.error();
+  SKIFF_CO_TRY(RemoteChannels channels, std::move(*accepted));
   using Mode = RemoteCommand::Mode;
   const Mode attach = options.in && status->config.stdin_once ? Mode::attach_once : Mode::attach;
-  RemoteCommand session(env_, std::move(*channels), exec ? Mode::exec : attach);
+  RemoteCommand session(env_, std::move(channels), exec ? Mode::exec : attach);
   auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id, options.in);
   co_await session.run(std::move(start), quota->revoked());
   co_return Result<void>{};
@@ -239,10 +238,10 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
     }
   } else {
     std::string version;
-    auto bytes = co_await accept_spdy(std::move(request), exchange, kForwardVersions, &version);
-    if (!bytes) co_return bytes.error();
+    SKIFF_CO_TRY(auto* bytes,
+                 co_await accept_spdy(std::move(request), exchange, kForwardVersions, &version));
     ports.clear();
-    link = http::spdy_channels(env_, *bytes);
+    link = http::spdy_channels(env_, bytes);
   }
   PortForward session(env_, runtime_, *quota, sandbox, std::move(link));
   co_await session.run(std::move(ports));

@@ -2,6 +2,7 @@
 
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/pod_security.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
 
 namespace skiff::kubelet {
@@ -54,8 +55,7 @@ std::optional<Rejection> check_under_pressure(corev1::Pod pod,
                           {"node.kubernetes.io/memory-pressure", "", "NoSchedule"}))) {
     return std::nullopt;
   }
-  std::string names;
-  for (const std::string& p : pressures) names += (names.empty() ? "" : " ") + p;
+  const std::string names = join(std::vector(pressures.begin(), pressures.end()), " ");
   return Rejection{"Evicted", "The node had condition: [" + names + "]. "};
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 #include <climits>
+#include <set>
 
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/quantity.hpp"
@@ -272,7 +273,7 @@ namespace {
 
 // Collects the names that have no value in `missing`.
 Result<std::string> expand_into(std::string_view text, const Environment& environment,
-                                Budget& bytes, std::vector<std::string>& missing) {
+                                Budget& bytes, std::set<std::string>& missing) {
   const std::string_view closed = text.substr(0, text.rfind(')') + 1);  // keeps the search linear
   std::string out;
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -292,7 +293,7 @@ Result<std::string> expand_into(std::string_view text, const Environment& enviro
     }
     const std::string_view name = text.substr(i + 2, end - i - 2);
     const std::string* value = environment.find(name);
-    if (!value || value->empty()) missing.emplace_back(name);
+    if (!value || value->empty()) missing.emplace(name);
     if (value && !bytes.spend(value->size())) {
       return invalid("failed to expand $(" + std::string(name) + "): the result is too large");
     }
@@ -305,18 +306,16 @@ Result<std::string> expand_into(std::string_view text, const Environment& enviro
 }  // namespace
 
 Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes) {
-  std::vector<std::string> missing;
+  std::set<std::string> missing;
   return expand_into(text, environment, bytes, missing);
 }
 
 Result<std::string> expand_path(std::string_view text, const Environment& environment) {
-  std::vector<std::string> missing;
+  std::set<std::string> missing;
   Budget bytes(PATH_MAX);
   SKIFF_TRY(std::string out, expand_into(text, environment, bytes, missing));
   if (missing.empty()) return out;
-  std::ranges::sort(missing);
-  missing.erase(std::unique(missing.begin(), missing.end()), missing.end());
-  return invalid("missing value for " + join(missing, ", "));
+  return invalid("missing value for " + join(std::vector(missing.begin(), missing.end()), ", "));
 }
 
 Task<Result<Environment>> make_environment(PodPtr pod, std::string container,

@@ -409,11 +409,11 @@ Result<void> VolumeManager::add_downward(corev1::Pod pod,
       SKIFF_TRY(std::string formatted, downward_field(pod, path, sources));
       content.fields.emplace(path, std::move(formatted));
     }
-    Result<std::string> text = item.has_field_ref()
-                                   ? Result<std::string>(content.fields.at(path))
-                                   : downward_resource(pod, "", item.resource_field_ref(), sources);
-    if (!text) return text.error();
-    SKIFF_CHECK(content.add(item.path(), {std::move(*text), content.mode_of(item)}));
+    SKIFF_TRY(std::string text,
+              item.has_field_ref()
+                  ? Result<std::string>(content.fields.at(path))
+                  : downward_resource(pod, "", item.resource_field_ref(), sources));
+    SKIFF_CHECK(content.add(item.path(), {std::move(text), content.mode_of(item)}));
   }
   return {};
 }

@@ -18,15 +18,8 @@ std::optional<Protocol> protocol_of(corev1::Protocol protocol) {
 }
 
 std::string_view name_of(Protocol p) {
-  switch (p) {
-    case Protocol::tcp:
-      return "tcp";
-    case Protocol::udp:
-      return "udp";
-    case Protocol::sctp:
-      return "sctp";
-  }
-  return "tcp";
+  if (p == Protocol::udp) return "udp";
+  return p == Protocol::sctp ? "sctp" : "tcp";
 }
 
 std::string ServicePort::id() const {

@@ -68,17 +68,9 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& foun
 }  // namespace
 
 std::string_view name_of(FrontendKind frontend) {
-  switch (frontend) {
-    case FrontendKind::service_ips:
-      return "service-ips";
-    case FrontendKind::node_ports:
-      return "node-ports";
-    case FrontendKind::local_ips:
-      return "local-ips";
-    case FrontendKind::local_node_ports:
-      return "local-node-ports";
-  }
-  return "";
+  constexpr std::string_view kNames[] = {"service-ips", "node-ports", "local-ips",
+                                         "local-node-ports"};
+  return kNames[static_cast<std::size_t>(frontend)];
 }
 
 bool by_node_port(FrontendKind frontend) {
