@@ -6,10 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "health_ports.hpp"
+#include "healthz.hpp"
 #include "model/local_node.hpp"
 #include "model/services.hpp"
-#include "nftables/apiserver_connections.hpp"
 #include "nftables/conntrack.hpp"
 #include "nftables/ruleset.hpp"
 #include "userspace/frontends.hpp"

@@ -2,9 +2,11 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
+#include "skiff/lib/linux/cgroup.hpp"
 
 namespace skiff::kubelet {
 
@@ -26,8 +28,6 @@ NodeUsage read_node_usage();
 NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
                            std::string_view loadavg, std::uint64_t ticks);
 
-// Reads a line such as "Pss:   812 kB" of a file in /proc, in bytes; 0 if there is none.
-std::uint64_t memory_field(std::string_view text, std::string_view name);
 std::int64_t physical_memory_bytes();
 
 struct InterfaceUsage {
@@ -58,5 +58,22 @@ struct DiskUsage {
 };
 // Returns the usage of the file system that contains `path`, or zeros on failure. Blocks.
 DiskUsage read_disk_usage(const std::string& path);
+
+// Usage that has no cgroup of its own. All functions block. Source: proc(5).
+struct ProcessUsage {
+  // Includes children that were waited for. It falls when the kernel reaps a process by itself.
+  std::uint64_t cpu_nanoseconds = 0;
+  // Proportional set size in bytes, without the processes in pod cgroups, which are measured there.
+  std::uint64_t memory = 0;
+  std::uint64_t anonymous_memory = 0;
+};
+
+// The CPU time and memory of this process.
+sys::CgroupStats read_own_usage();
+// The page faults and pressure stalls of the whole machine.
+sys::CgroupStats read_host_counters();
+// Measures a node that shares its host with other nodes. Its PID namespace contains its pods, so
+// its processes are those in /proc. Returns nullopt if that cannot be read.
+std::optional<ProcessUsage> read_process_usage();
 
 }  // namespace skiff::kubelet

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "pod/container_stopper.hpp"
-#include "spec/preemption.hpp"
+#include "spec/admission.hpp"
 
 namespace skiff::kubelet {
 

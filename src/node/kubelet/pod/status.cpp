@@ -1,6 +1,5 @@
 #include "pod/status.hpp"
 
-#include "common/recursive_read_only.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"

@@ -10,7 +10,6 @@
 #include "pod/container_starter.hpp"
 #include "pod/pod_volumes.hpp"
 #include "spec/admission.hpp"
-#include "spec/preemption.hpp"
 
 namespace skiff::kubelet {
 

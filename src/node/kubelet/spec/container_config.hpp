@@ -3,6 +3,8 @@
 
 #include <string>
 
+#include "common/api_types.hpp"
+#include "skiff/lib/linux/kernel.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "spec/environment.hpp"
@@ -29,5 +31,12 @@ std::string qualified_image(const std::string& name, const std::string& default_
 std::string log_directory_name(corev1::Pod pod);
 // "NAME/ATTEMPT.log", relative to that directory.
 std::string container_log_name(const std::string& container, int attempt);
+
+// Whether the mounts below a read-only volume mount are read-only too, on this node (KEP-3857).
+inline bool is_recursively_read_only(corev1::VolumeMount mount) {
+  using Mode = corev1::RecursiveReadOnlyMode;
+  return mount.recursive_read_only() == Mode::kEnabled ||
+         (mount.recursive_read_only() == Mode::kIfPossible && sys::supports_recursive_read_only());
+}
 
 }  // namespace skiff::kubelet

@@ -2,9 +2,9 @@
 
 #include <unistd.h>
 
+#include "common/node_usage.hpp"
 #include "eviction/storage_limits.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
-#include "stats/process_usage.hpp"
 
 namespace skiff::kubelet {
 namespace {

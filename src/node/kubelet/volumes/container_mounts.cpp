@@ -6,9 +6,9 @@
 #include <filesystem>
 
 #include "common/pod.hpp"
-#include "common/recursive_read_only.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "spec/container_config.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
 

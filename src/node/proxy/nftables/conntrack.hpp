@@ -1,11 +1,13 @@
-// Deletes stale UDP conntrack entries. Otherwise a client that keeps sending would stay pinned to a
+// Deletes stale conntrack entries. Otherwise a UDP client that keeps sending would stay pinned to a
 // removed endpoint. After the deletion, its next datagram starts a new flow.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <vector>
 
 #include "model/services.hpp"
+#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::proxy {
@@ -26,5 +28,27 @@ bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& change
 // Deletes the stale flows of an IP family and returns their number. Blocking.
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed);
+
+// Resets clients' connections to API servers that have left the Service default/kubernetes. A
+// server leaves when it is down, partitioned or stalled; its clients would otherwise wait for
+// minutes, or watch without receiving events.
+struct ApiServerPort {
+  Target frontend;        // the cluster IP
+  std::set<Target> live;  // never empty
+  bool operator==(const ApiServerPort&) const = default;
+};
+
+class ApiServerConnections {
+ public:
+  explicit ApiServerConnections(Env env) : env_(env) {}
+
+  // Call on the node's strand after each sync, once the rules lead to `port.live`. Failures are
+  // logged.
+  Task<void> sync(ApiServerPort port);
+
+ private:
+  Env env_;
+  std::optional<ApiServerPort> known_;
+};
 
 }  // namespace skiff::proxy
