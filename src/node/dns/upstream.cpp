@@ -82,9 +82,6 @@ asio::ip::address address_of(const Nameserver& server) {
   return asio::ip::address_v4(server.address.v4_value());
 }
 
-Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
-    : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}
-
 Task<void> Upstream::reload_resolv_conf() {
   const TimePoint now = env_.clock->now();
   if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))

@@ -46,7 +46,8 @@ class Upstream {
  public:
   // Addresses in `own_addresses` are never queried, to prevent loops. `resolv_conf` is a path; ""
   // for the host's.
-  Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf);
+  Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
+      : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}
 
   // Returns the first response other than SERVFAIL or REFUSED, or else the last result. Tries the
   // last successful nameserver first. The list is reloaded periodically, since laptops change

@@ -25,17 +25,6 @@ std::uint64_t used_percent(const DiskUsage& disk) {
 
 }  // namespace
 
-EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
-                                 runtime::ImageService& images, LocalVolumes& local_volumes,
-                                 NodeReporter& node, Workers workers)
-    : env_(env),
-      options_(options),
-      runtime_(runtime),
-      images_(images),
-      local_volumes_(local_volumes),
-      node_(node),
-      workers_(std::move(workers)) {}
-
 Result<void> EvictionManager::load_thresholds() {
   SKIFF_TRY(hard_, parse_thresholds(options_.eviction_hard));
   SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));

@@ -21,7 +21,14 @@ class EvictionManager {
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
-                  Workers workers);
+                  Workers workers)
+      : env_(env),
+        options_(options),
+        runtime_(runtime),
+        images_(images),
+        local_volumes_(local_volumes),
+        node_(node),
+        workers_(std::move(workers)) {}
 
   // Parses the thresholds in the options. Call before run().
   Result<void> load_thresholds();

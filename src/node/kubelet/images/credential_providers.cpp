@@ -50,10 +50,6 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
 
 }  // namespace
 
-CredentialProviders::CredentialProviders(Env env, client::Client& client,
-                                         std::vector<CredentialProvider> providers)
-    : env_(env), client_(client), providers_(std::move(providers)), plugins_(env) {}
-
 Task<runtime::Keyring> CredentialProviders::credentials(PodPtr pod, std::string image) {
   runtime::Keyring all;
   for (const CredentialProvider& provider : providers_) {

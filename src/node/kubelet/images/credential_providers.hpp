@@ -17,7 +17,8 @@ namespace skiff::kubelet {
 class CredentialProviders {
  public:
   // `client` outlives this.
-  CredentialProviders(Env env, client::Client& client, std::vector<CredentialProvider> providers);
+  CredentialProviders(Env env, client::Client& client, std::vector<CredentialProvider> providers)
+      : env_(env), client_(client), providers_(std::move(providers)), plugins_(env) {}
 
   // Returns the credentials from the plugins that match `image`, a full name without tag. A failing
   // plugin is only logged, because the image may be public.

@@ -33,16 +33,6 @@ wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_
 
 }  // namespace
 
-ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService& images,
-                         ObjectCache& objects, client::EventRecorder& events,
-                         const Options& options)
-    : env_(env),
-      images_(images),
-      objects_(objects),
-      events_(events),
-      options_(options),
-      providers_(env, client, options.credential_providers) {}
-
 ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, const std::string& container) {
   const corev1::Container spec = find_container(pod, container);
   return {spec.image(), spec.image_pull_policy(), container_field(pod, container)};

@@ -31,7 +31,13 @@ class ImagePuller {
  public:
   // All references outlive this.
   ImagePuller(Env env, client::Client& client, runtime::ImageService& images, ObjectCache& objects,
-              client::EventRecorder& events, const Options& options);
+              client::EventRecorder& events, const Options& options)
+      : env_(env),
+        images_(images),
+        objects_(objects),
+        events_(events),
+        options_(options),
+        providers_(env, client, options.credential_providers) {}
 
   Task<PullOutcome> ensure(PodPtr pod, std::string container);
   // The image of an image volume that the container mounts (KEP-4639).

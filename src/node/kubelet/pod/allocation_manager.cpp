@@ -8,9 +8,6 @@
 
 namespace skiff::kubelet {
 
-AllocationManager::AllocationManager(const std::map<std::string, std::string>& allocatable)
-    : allocatable_(allocatable) {}
-
 std::int64_t AllocationManager::used_by_others(const std::string& uid,
                                                const std::string& resource) const {
   std::int64_t used = 0;

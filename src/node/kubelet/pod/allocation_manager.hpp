@@ -15,7 +15,8 @@ class AllocationManager {
  public:
   // `allocatable` holds quantities for "cpu", "memory" and "pods". It is read on each call and must
   // outlive this object.
-  explicit AllocationManager(const std::map<std::string, std::string>& allocatable);
+  explicit AllocationManager(const std::map<std::string, std::string>& allocatable)
+      : allocatable_(allocatable) {}
 
   struct Shortage {
     std::string resource;

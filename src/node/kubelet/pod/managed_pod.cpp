@@ -4,15 +4,6 @@
 
 namespace skiff::kubelet {
 
-ManagedPod::ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status)
-    : ctx_(context),
-      pod_(std::move(pod)),
-      publish_status_(std::move(publish_status)),
-      changed_(context.env.executor),
-      sync_trigger_(context.env),
-      refresh_trigger_(context.env),
-      tasks_(context.env.executor) {}
-
 void ManagedPod::fail(PodFailure failure, Duration grace) {
   failure_grace_ = grace;
   lifecycle_.fail(std::move(failure));

@@ -61,7 +61,14 @@ class PodLifecycle {
 class ManagedPod {
  public:
   // `context` must outlive this object. `publish_status` computes the pod's status and queues it.
-  ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status);
+  ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status)
+      : ctx_(context),
+        pod_(std::move(pod)),
+        publish_status_(std::move(publish_status)),
+        changed_(context.env.executor),
+        sync_trigger_(context.env),
+        refresh_trigger_(context.env),
+        tasks_(context.env.executor) {}
 
   // The pod with its allocated resources. It may be replaced at any co_await, so a view that is
   // used across one must come from a copy of ptr().

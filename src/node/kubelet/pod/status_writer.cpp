@@ -48,9 +48,6 @@ bool covers(const Value& actual, const Value& desired) {
   return actual == desired;
 }
 
-StatusWriter::StatusWriter(Env env, client::Client& client)
-    : env_(env), client_(client), changed_(env.executor) {}
-
 // Returns true if writing `status` would be a no-op. A cached pod older than our last write proves
 // nothing; a newer one may show that another client changed the status. So may one that is
 // older again, after a restore.

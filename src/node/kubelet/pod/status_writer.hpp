@@ -11,7 +11,8 @@ namespace skiff::kubelet {
 
 class StatusWriter {
  public:
-  StatusWriter(Env env, client::Client& client);
+  StatusWriter(Env env, client::Client& client)
+      : env_(env), client_(client), changed_(env.executor) {}
 
   // Queues the status in place of any earlier one, unless `pod` already shows it.
   void set(PodPtr pod, StatusPatch status);

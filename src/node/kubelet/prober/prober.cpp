@@ -47,10 +47,6 @@ bool is_inconclusive(const Result<void>& result) {
 
 }  // namespace
 
-Prober::Prober(Env env, runtime::Runtime& runtime, http::Client& http,
-               client::EventRecorder& events, std::function<void()> changed)
-    : env_(env), runtime_(runtime), http_(http), events_(events), changed_(std::move(changed)) {}
-
 void Prober::watch(TaskGroup& group, ProbeTarget target) {
   const api::corev1::Container container = target.container;
   const auto known = watched_.find(container.name());

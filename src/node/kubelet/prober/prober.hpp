@@ -46,7 +46,8 @@ class Prober {
   // `changed` is called when a Health changes. All references must outlive the group passed to
   // watch().
   Prober(Env env, runtime::Runtime& runtime, http::Client& http, client::EventRecorder& events,
-         std::function<void()> changed);
+         std::function<void()> changed)
+      : env_(env), runtime_(runtime), http_(http), events_(events), changed_(std::move(changed)) {}
 
   // Starts probing a container, in place of an earlier instance with its name. A no-op if called
   // again with the same ID.

@@ -44,16 +44,6 @@ Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
   return ports;
 }
 
-PortForward::PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota,
-                         std::string sandbox_id, std::unique_ptr<http::Channels> link)
-    : env_(env),
-      runtime_(runtime),
-      quota_(quota),
-      sandbox_id_(std::move(sandbox_id)),
-      link_(std::move(link)),
-      large_read_(env.executor),
-      tasks_(env.executor) {}
-
 Result<PortForward::ConnectionPtr> PortForward::new_connection() {
   SKIFF_TRY(Shares::Lease lease, quota_.reserve(kForwardedConnectionBytes));
   return std::make_shared<Connection>(env_.executor, std::move(lease));

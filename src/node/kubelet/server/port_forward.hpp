@@ -22,7 +22,14 @@ class PortForward {
  public:
   // `quota` outlives this.
   PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota, std::string sandbox_id,
-              std::unique_ptr<http::Channels> link);
+              std::unique_ptr<http::Channels> link)
+      : env_(env),
+        runtime_(runtime),
+        quota_(quota),
+        sandbox_id_(std::move(sandbox_id)),
+        link_(std::move(link)),
+        large_read_(env.executor),
+        tasks_(env.executor) {}
 
   // Runs until the client disconnects or the quota is revoked. `ports` is for plain WebSocket; if
   // empty, the client opens streams. The calling task must ignore cancellation.

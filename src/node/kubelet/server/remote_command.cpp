@@ -62,13 +62,6 @@ std::optional<runtime::TerminalSize> TerminalSizeReader::feed(std::string_view b
   return size;
 }
 
-RemoteCommand::RemoteCommand(Env env, RemoteChannels channels, Mode mode)
-    : env_(env),
-      channels_(std::move(channels)),
-      mode_(mode),
-      output_done_(env.executor),
-      tasks_(env.executor) {}
-
 Task<void> RemoteCommand::run(Start start, Task<void> stop) {
   auto started = co_await std::move(start);
   if (started) {

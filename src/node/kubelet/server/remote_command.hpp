@@ -57,7 +57,12 @@ class RemoteCommand {
     attach_once,  // the client's EOF closes stdin, and it waits for the output
   };
 
-  RemoteCommand(Env env, RemoteChannels channels, Mode mode);
+  RemoteCommand(Env env, RemoteChannels channels, Mode mode)
+      : env_(env),
+        channels_(std::move(channels)),
+        mode_(mode),
+        output_done_(env.executor),
+        tasks_(env.executor) {}
 
   // Starts the process and returns when its exit was reported, the client disconnects or `stop`
   // returns. The calling task must ignore cancellation.

@@ -98,16 +98,6 @@ void set_file_stats(api::Editor<statsapi::PodStats> pod, PodStorageUsage files, 
 
 }  // namespace
 
-StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                             runtime::ImageService& images, VolumeManager& volumes, ListPods pods)
-    : env_(env),
-      options_(options),
-      runtime_(runtime),
-      images_(images),
-      volumes_(volumes),
-      pods_(std::move(pods)),
-      started_at_(env.clock->wall()) {}
-
 std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, const runtime::Usage& usage) {
   const WallTime at = usage.at;
   const std::uint64_t cpu_nanoseconds = usage.cpu_nanoseconds;

@@ -23,7 +23,14 @@ class StatsProvider {
   using ListPods = std::function<std::vector<PodPtr>()>;
   // All references outlive this.
   StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                runtime::ImageService& images, VolumeManager& volumes, ListPods pods);
+                runtime::ImageService& images, VolumeManager& volumes, ListPods pods)
+      : env_(env),
+        options_(options),
+        runtime_(runtime),
+        images_(images),
+        volumes_(volumes),
+        pods_(std::move(pods)),
+        started_at_(env.clock->wall()) {}
 
   // `only_cpu_and_memory`: without file systems, which take longer to measure.
   Task<Value> summary(bool only_cpu_and_memory);

@@ -142,10 +142,6 @@ struct VolumeManager::ObjectSource {
   bool optional;
 };
 
-VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objects,
-                             const Options& options)
-    : env_(env), client_(client), objects_(objects), options_(options) {}
-
 Result<VolumeManager::ReadyVolume> VolumeManager::find_ready(const std::string& uid,
                                                              const std::string& volume) const {
   const auto pod = ready_.find(uid);

@@ -55,7 +55,8 @@ inline constexpr Duration kVolumeResultRetention = 1min;  // longer than any bac
 class VolumeManager {
  public:
   // `options` outlives this object.
-  VolumeManager(Env env, client::Client& client, ObjectCache& objects, const Options& options);
+  VolumeManager(Env env, client::Client& client, ObjectCache& objects, const Options& options)
+      : env_(env), client_(client), objects_(objects), options_(options) {}
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
   void set_csi(CsiVolumes* csi) { csi_ = csi; }
