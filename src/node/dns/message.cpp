@@ -1,6 +1,7 @@
 #include "message.hpp"
 
 #include <fmt/format.h>
+
 #include <algorithm>
 
 namespace skiff::dns {

@@ -1,5 +1,4 @@
 #include "skiff/node/dns/relay.hpp"
-
 #include "message.hpp"
 #include "resolver.hpp"
 #include "skiff/api/editors/core.hpp"

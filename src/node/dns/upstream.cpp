@@ -3,7 +3,6 @@
 #include <net/if.h>
 
 #include <algorithm>
-
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/udp.hpp>
 #include <boost/asio/read.hpp>

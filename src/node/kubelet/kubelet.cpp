@@ -1,6 +1,4 @@
 // The kubelet: wires up its components and runs the pod workers.
-#include "skiff/node/kubelet/kubelet.hpp"
-
 #include <cstdlib>
 
 #include "common/node_policy.hpp"
@@ -16,6 +14,7 @@
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"

@@ -2,7 +2,6 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/http/server.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 
 namespace skiff::proxy {

@@ -1,6 +1,4 @@
 // The service proxy's sync loop (upstream: kube-proxy).
-#include "skiff/node/proxy/proxy.hpp"
-
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,6 +16,7 @@
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
+#include "skiff/node/proxy/proxy.hpp"
 #include "sysctls.hpp"
 #include "table.hpp"
 #include "userspace/userspace_proxy.hpp"

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 #include <vector>
+
 #include "skiff/lib/linux/cgroup.hpp"
 
 namespace skiff::kubelet {

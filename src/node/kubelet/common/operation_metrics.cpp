@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include "common/api_types.hpp"
-#include "common/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {

@@ -2,7 +2,6 @@
 
 #include <filesystem>
 
-#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
 namespace skiff::kubelet {

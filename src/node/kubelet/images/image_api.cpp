@@ -1,7 +1,5 @@
 #include "images/image_api.hpp"
 
-#include <unistd.h>
-
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/text.hpp"

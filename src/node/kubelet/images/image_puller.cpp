@@ -10,7 +10,6 @@
 #include "skiff/api/wellknown/pull_failure.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {

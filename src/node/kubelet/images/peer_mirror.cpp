@@ -4,7 +4,6 @@
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
-#include "skiff/lib/base/ip_address.hpp"
 
 namespace skiff::kubelet {
 

@@ -1,7 +1,5 @@
 #include "server/auth.hpp"
 
-#include <algorithm>
-
 #include "images/image_api.hpp"
 #include "server/streams.hpp"
 #include "skiff/api/client/resource.hpp"

@@ -6,7 +6,6 @@
 
 #include "common/api_types.hpp"
 #include "pod/log_reader.hpp"
-#include "pod/worker.hpp"
 #include "server/auth.hpp"
 #include "server/streams.hpp"
 #include "skiff/lib/http/server.hpp"

@@ -7,7 +7,6 @@
 
 #include <functional>
 #include <string>
-#include <vector>
 
 #include "pod/worker.hpp"
 #include "server/remote_command.hpp"

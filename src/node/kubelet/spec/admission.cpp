@@ -1,7 +1,9 @@
 #include "spec/admission.hpp"
 
 #include <fmt/format.h>
+
 #include <tuple>
+
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/pod_security.hpp"
 #include "skiff/lib/base/text.hpp"

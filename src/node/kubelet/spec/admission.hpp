@@ -7,7 +7,6 @@
 #include <string>
 #include <vector>
 
-#include "common/pod.hpp"
 #include "spec/resources.hpp"
 
 namespace skiff::kubelet {

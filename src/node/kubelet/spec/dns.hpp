@@ -3,6 +3,7 @@
 
 #include <string>
 #include <vector>
+
 #include "common/pod.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"

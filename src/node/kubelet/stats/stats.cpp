@@ -2,7 +2,6 @@
 
 #include <unistd.h>
 
-#include "common/node_usage.hpp"
 #include "eviction/storage_limits.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 

@@ -1,5 +1,4 @@
 // Atomically updates the files of a volume (upstream: AtomicWriter).
-#include <dirent.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>

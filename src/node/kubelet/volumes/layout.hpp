@@ -2,10 +2,10 @@
 // because backup tools and virtualization add-ons look for them.
 #pragma once
 
-#include <string>
-
 #include <set>
+#include <string>
 #include <vector>
+
 #include "common/api_types.hpp"
 #include "skiff/lib/base/result.hpp"
 

@@ -1,12 +1,10 @@
 #include "volumes/nfs_volume.hpp"
 
 #include <arpa/inet.h>
-#include <netdb.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"

@@ -1,7 +1,6 @@
 // Resolves a pod's PersistentVolumeClaim (PVC) to the volume's path on this node.
 #include <linux/magic.h>
 #include <sys/mount.h>
-#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 

@@ -1,7 +1,6 @@
 #include "volumes/volumes.hpp"
 
 #include <sys/mount.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <array>
@@ -19,7 +18,6 @@
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
-#include "volumes/layout.hpp"
 
 namespace skiff::kubelet {
 namespace {

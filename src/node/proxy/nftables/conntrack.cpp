@@ -1,7 +1,8 @@
 #include "nftables/conntrack.hpp"
+
 #include <netinet/in.h>
 #include <sys/socket.h>
-#include "model/services.hpp"
+
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 

@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <string>
 
-#include "model/services.hpp"
 #include "nftables/ruleset.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
 

@@ -1,11 +1,12 @@
 #include "userspace/frontend_socket.hpp"
-#include "skiff/lib/base/unique_fd.hpp"
 
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <cerrno>
+
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::proxy {
 namespace {

@@ -9,7 +9,6 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/relay.hpp"
-#include "userspace/frontends.hpp"
 #include "userspace/service_namespace.hpp"
 #include "userspace/udp.hpp"
 
