@@ -70,16 +70,24 @@ Result<bool> assign_address(const netlink::IpAddress& address) {
   return true;
 }
 
-// A batch of datagrams and their source addresses.
-struct QueryBatch {
-  QueryBatch() {
+// A batch of datagrams and the addresses of their peers.
+struct DatagramBatch {
+  DatagramBatch() {
     for (std::size_t i = 0; i < kBatchSize; ++i) {
-      buffers[i] = {bytes[i].data(), bytes[i].size()};
-      headers[i] = {};
       headers[i].msg_hdr.msg_name = peers[i].data();
       headers[i].msg_hdr.msg_iov = &buffers[i];
       headers[i].msg_hdr.msg_iovlen = 1;
     }
+  }
+
+  std::array<SocketAddress, kBatchSize> peers{};
+  std::array<iovec, kBatchSize> buffers{};
+  std::array<mmsghdr, kBatchSize> headers{};
+};
+
+struct QueryBatch : DatagramBatch {
+  QueryBatch() {
+    for (std::size_t i = 0; i < kBatchSize; ++i) buffers[i] = {bytes[i].data(), bytes[i].size()};
   }
   // Returns the number of datagrams received; 0 if none are pending.
   std::size_t receive(int fd) {
@@ -90,22 +98,15 @@ struct QueryBatch {
   std::string_view packet(std::size_t i) const { return {bytes[i].data(), headers[i].msg_len}; }
 
   std::array<std::array<char, kMaxQueryBytes>, kBatchSize> bytes;
-  std::array<SocketAddress, kBatchSize> peers{};
-  std::array<iovec, kBatchSize> buffers{};
-  std::array<mmsghdr, kBatchSize> headers{};
 };
 
-// A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
-struct ReplyBatch {
+// Datagrams are dropped if the socket buffer is full.
+struct ReplyBatch : DatagramBatch {
   void add(const SocketAddress& to, std::string packet) {
     packets[count] = std::move(packet);
     peers[count] = to;
     buffers[count] = {packets[count].data(), packets[count].size()};
-    headers[count] = {};
-    headers[count].msg_hdr.msg_name = peers[count].data();
     headers[count].msg_hdr.msg_namelen = to.size();
-    headers[count].msg_hdr.msg_iov = &buffers[count];
-    headers[count].msg_hdr.msg_iovlen = 1;
     ++count;
   }
   void send(int fd) {
@@ -121,9 +122,6 @@ struct ReplyBatch {
 
   std::size_t count = 0;
   std::array<std::string, kBatchSize> packets;
-  std::array<SocketAddress, kBatchSize> peers{};
-  std::array<iovec, kBatchSize> buffers{};
-  std::array<mmsghdr, kBatchSize> headers{};
 };
 
 std::size_t datagram_limit(const Message& query) {

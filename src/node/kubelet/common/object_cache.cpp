@@ -26,10 +26,6 @@ ObjectCache::ObjectCache(Env env, client::Client& client)
 
 ObjectCache::~ObjectCache() = default;
 
-void ObjectCache::on_change(std::function<void(const std::string&)> callback) {
-  callback_ = std::move(callback);
-}
-
 std::string ObjectCache::key_of(const client::Ref& ref) {
   return ref.resource + "/" + ref.ns + "/" + ref.name;
 }

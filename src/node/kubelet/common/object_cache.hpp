@@ -20,7 +20,9 @@ class ObjectCache {
   ~ObjectCache();
 
   // Called with the user's id when an object it holds may have changed.
-  void on_change(std::function<void(const std::string& user)> callback);
+  void on_change(std::function<void(const std::string& user)> callback) {
+    callback_ = std::move(callback);
+  }
 
   // Declares that `user` (a pod's uid) uses this object; the first use starts the watch. A
   // reference without a name stands for all objects of a cluster-scoped resource.

@@ -109,17 +109,6 @@ DeviceManager::DeviceManager(Env env, const Options& options)
                      [this](std::string request) { return on_register(std::move(request)); }}}),
       tasks_(env.executor) {}
 
-void DeviceManager::read_checkpoint() {
-  allocations_ = read_checkpoint_entries<DeviceAllocation>(
-      directory_ + "/kubelet_internal_checkpoint", "grants");
-  for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
-  // They have no devices until their plugins register again.
-  for (const auto& known :
-       read_checkpoint_entries<PluginResourceRecord>(directory_ + "/resources", "resources")) {
-    resources_.try_emplace(known.name);
-  }
-}
-
 void DeviceManager::write_checkpoint() const {
   std::vector<DeviceAllocation> complete = allocations_;
   std::erase_if(complete, [](const DeviceAllocation& a) { return !a.complete; });
@@ -129,7 +118,14 @@ void DeviceManager::write_checkpoint() const {
 Result<void> DeviceManager::start() {
   std::error_code ec;
   first_start_ = fs::create_directories(directory_, ec);
-  read_checkpoint();
+  allocations_ = read_checkpoint_entries<DeviceAllocation>(
+      directory_ + "/kubelet_internal_checkpoint", "grants");
+  for (DeviceAllocation& allocation : allocations_) allocation.complete = true;
+  // They have no devices until their plugins register again.
+  for (const auto& known :
+       read_checkpoint_entries<PluginResourceRecord>(directory_ + "/resources", "resources")) {
+    resources_.try_emplace(known.name);
+  }
   for (fs::directory_iterator it(directory_, ec), end; !ec && it != end; it.increment(ec)) {
     std::error_code ignored;
     if (it->is_socket(ignored)) fs::remove(it->path(), ignored);

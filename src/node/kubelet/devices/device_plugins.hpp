@@ -96,7 +96,6 @@ class DeviceManager {
   void set_devices(const std::string& resource, std::map<std::string, bool> devices);
   DeviceAllocation* find(const std::string& uid, const std::string& container,
                          const std::string& resource);
-  void read_checkpoint();
   void write_checkpoint() const;
 
   Env env_;

@@ -108,7 +108,7 @@ DraManager::DraManager(Env env, client::Client& client, const Options& options)
 
 Task<Result<void>> DraManager::add(Plugin driver) {
   for (const auto& [offered, service] : kServices) {
-    if (std::ranges::find(driver.versions, offered) == driver.versions.end()) continue;
+    if (!contains(driver.versions, offered)) continue;
     std::vector<Endpoint>& endpoints = drivers_[driver.name];
     std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
     endpoints.push_back({driver.endpoint, std::string(service)});
@@ -182,7 +182,7 @@ Task<Result<void>> DraManager::prepare(PodPtr pod) {
   const std::vector<std::string> names = claim_names(*pod);
   for (const std::string& name : names) {
     SKIFF_CO_TRY(const auto claim, co_await read_claim(pod, name));
-    if (std::ranges::find(uids, claim->uid()) != uids.end()) continue;
+    if (contains(uids, claim->uid())) continue;
     uids.push_back(claim->uid());
     found.push_back(claim);
   }
@@ -260,22 +260,21 @@ void DraManager::write_checkpoint() const {
   write_checkpoint_entries(options_.root_dir + "/dra_manager_state", "claims", all);
 }
 
-std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>>
-DraManager::prepared_devices(corev1::Pod pod, const std::string& claim,
-                             const std::string& request) const {
+std::optional<std::vector<DraManager::AssignedDevice>> DraManager::prepared_devices(
+    corev1::Pod pod, const std::string& claim, const std::string& request) const {
   const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
     const Claim& c = entry.second;
     return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
   });
   if (known == claims_.end()) return std::nullopt;
-  std::vector<std::pair<std::string, const Device*>> out;
+  std::vector<AssignedDevice> out;
   for (const auto& [driver, devices] : known->second.devices) {
     for (const Device& device : devices) {
       const bool matches = request.empty() || device.requests.empty() ||
                            std::ranges::any_of(device.requests, [&](const std::string& r) {
                              return parent_request(r) == parent_request(request);
                            });
-      if (matches) out.emplace_back(driver, &device);
+      if (matches) out.push_back({driver, device.name, device.cdi});
     }
   }
   return out;
@@ -287,9 +286,7 @@ std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assig
   for (const auto& [claim, request] : claim_requests(pod, container)) {
     const auto devices = prepared_devices(pod, claim, request);
     if (!devices) continue;
-    for (const auto& [driver, device] : *devices) {
-      out[claim].push_back({driver, device->name, device->cdi});
-    }
+    for (const AssignedDevice& device : *devices) out[claim].push_back(device);
   }
   return out;
 }
@@ -301,9 +298,9 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
   for (const auto& [name, request] : requests) {
     const auto devices = prepared_devices(*pod, name, request);
     if (!devices) co_return unavailable("ResourceClaim " + name + " is not prepared");
-    for (const auto& [driver, device] : *devices) {
-      for (const std::string& id : device->cdi) {
-        if (std::ranges::find(names, id) == names.end()) names.push_back(id);
+    for (const AssignedDevice& device : *devices) {
+      for (const std::string& id : device.cdi) {
+        if (!contains(names, id)) names.push_back(id);
       }
     }
   }
@@ -373,10 +370,10 @@ Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
     const auto status = api::edit<corev1::ResourceStatus>(out.push_back(Value()));
     status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
     std::set<std::string> seen;
-    for (const auto& [driver, device] : *devices) {
-      const std::string id = device->cdi.empty() ? driver + "/" + device->name : device->cdi[0];
+    for (const AssignedDevice& device : *devices) {
+      const std::string id = device.cdi.empty() ? device.driver + "/" + device.name : device.cdi[0];
       if (!seen.insert(id).second) continue;
-      const DeviceHealth::Health health = health_.of(driver, device->name);
+      const DeviceHealth::Health health = health_.of(device.driver, device.name);
       status.resources()
           .add()
           .set_resource_id(id)

@@ -95,10 +95,11 @@ class DraManager {
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
   };
 
-  // Returns the devices, with driver names, for one request of a claim ("" for all), or nullopt if
+  // Returns the devices for one request of a claim ("" for all), or nullopt if
   // it is not prepared.
-  std::optional<std::vector<std::pair<std::string, const Device*>>> prepared_devices(
-      corev1::Pod pod, const std::string& claim, const std::string& request) const;
+  std::optional<std::vector<AssignedDevice>> prepared_devices(corev1::Pod pod,
+                                                              const std::string& claim,
+                                                              const std::string& request) const;
 
   Result<Endpoint> endpoint_of(const std::string& driver) const;
   Task<Result<Ptr<api::resourcev1::ResourceClaim>>> read_claim(PodPtr pod, std::string name) const;

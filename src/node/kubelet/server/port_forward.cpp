@@ -19,13 +19,16 @@ Result<std::uint16_t> parse_port(std::string_view text) {
   return port;
 }
 
-// Copies client input to the pod until EOF.
+// Copies client input to the pod until EOF, and then waits to be cancelled: a half-closed client
+// still gets the response.
 Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
   while (auto bytes = co_await from->pop()) {
     if (!co_await to->write(std::move(*bytes))) break;
   }
   from->close();  // discard further input
   to->shutdown_write();
+  Signal never(co_await asio::this_coro::executor);
+  co_await never.wait();
 }
 
 }  // namespace
@@ -154,13 +157,8 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
   const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
   if (dialed) {
     Descriptor socket(env_.executor, *dialed);
-    auto copy_input = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
-      co_await forward_input(from, to);
-      co_await never->wait();  // a half-closed client still gets the response
-    };
-    Signal never(env_.executor);
     auto responding = forward_output(&socket, connection);
-    auto requesting = copy_input(&connection->from_client, &socket, &never);
+    auto requesting = forward_input(&connection->from_client, &socket);
     co_await race(std::move(responding), std::move(requesting));
   } else {
     // A broken link ends serve(), and leaves no client to tell.

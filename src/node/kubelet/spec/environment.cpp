@@ -78,13 +78,16 @@ struct SourceReader {
   std::string resource, name;
   Result<ObjectPtr> object = Error{};
 
-  Task<Result<ObjectPtr>> get(client::Ref ref) {
+  // Null if the object is missing and `optional`.
+  Task<Result<ObjectPtr>> get(client::Ref ref, bool optional) {
     if (ref.resource != resource || ref.name != name) {
       object = co_await cache->get(ref);
       resource = ref.resource;
       name = ref.name;
     }
-    co_return object;
+    if (object) co_return object;
+    if (optional && object.error().code == Code::not_found) co_return ObjectPtr();
+    co_return invalid(object.error().message);
   }
 };
 
@@ -94,12 +97,9 @@ Task<Result<void>> add_all_keys(Environment* env, Reference ref, const api::Stri
                                 SourceReader* objects) {
   if (!ref.is_set()) co_return Result<void>();
   const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
-  const Result<ObjectPtr> object = co_await objects->get(target);
-  if (!object) {
-    if (ref.optional() && object.error().code == Code::not_found) co_return Result<void>();
-    co_return invalid(object.error().message);
-  }
-  const Kind source((*object)->root());
+  SKIFF_CO_TRY(const ObjectPtr object, co_await objects->get(target, ref.optional()));
+  if (!object) co_return Result<void>();
+  const Kind source(object->root());
   for (const auto [key, value] : source.data()) {
     const std::string name = *prefix + std::string(key);
     if (!is_env_name(name)) continue;
@@ -114,13 +114,9 @@ Task<Result<void>> add_all_keys(Environment* env, Reference ref, const api::Stri
 template <class Kind, class Selector>
 Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* objects) {
   const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
-  const Result<ObjectPtr> object = co_await objects->get(target);
-  if (!object) {
-    if (ref.optional() && object.error().code == Code::not_found)
-      co_return std::optional<std::string>();
-    co_return invalid(object.error().message);
-  }
-  if (const Kind source((*object)->root()); source.data().contains(ref.key())) {
+  SKIFF_CO_TRY(const ObjectPtr object, co_await objects->get(target, ref.optional()));
+  if (!object) co_return std::optional<std::string>();
+  if (const Kind source(object->root()); source.data().contains(ref.key())) {
     SKIFF_CO_TRY(std::string text, entry_text(source, source.data()[ref.key()]));
     co_return std::optional<std::string>(std::move(text));
   }

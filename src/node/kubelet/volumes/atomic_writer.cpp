@@ -132,16 +132,10 @@ Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, 
 // The runtime creates a missing source as a directory, and refuses one outside its volume.
 bool source_is_directory(const runtime::Mount& mount) {
   auto& system = sys::real_system();
-  int fd = system.open_at(AT_FDCWD, mount.host_path.c_str(), O_PATH, 0, 0);
-  if (fd >= 0 && !mount.sub_path.empty()) {
-    const int volume = fd;
-    fd = system.open_at(volume, mount.sub_path.c_str(), O_PATH, 0, RESOLVE_BENEATH);
-    system.close(volume);
-  }
-  if (fd < 0) return true;
-  const bool directory = system.is_directory(fd) != 0;
-  system.close(fd);
-  return directory;
+  UniqueFd fd(system.open_at(AT_FDCWD, mount.host_path.c_str(), O_PATH, 0, 0));
+  if (fd && !mount.sub_path.empty())
+    fd = UniqueFd(system.open_at(fd.get(), mount.sub_path.c_str(), O_PATH, 0, RESOLVE_BENEATH));
+  return !fd || system.is_directory(fd.get()) != 0;
 }
 
 }  // namespace
