@@ -4,7 +4,6 @@
 
 #include <filesystem>
 
-#include "common/pod_files.hpp"
 #include "spec/dns.hpp"
 #include "volumes/volumes.hpp"
 

@@ -1,8 +1,7 @@
-#include "server/configz.hpp"
-
 #include <fmt/format.h>
 
 #include "node/node.hpp"
+#include "server/node_api.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/text.hpp"

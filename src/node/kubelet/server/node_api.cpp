@@ -1,13 +1,12 @@
 #include "server/node_api.hpp"
 
 #include "images/image_api.hpp"
-#include "server/configz.hpp"
 #include "server/node_logs.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/query_flag.hpp"
-#include "stats/exposition.hpp"
+#include "stats/stats.hpp"
 #include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {

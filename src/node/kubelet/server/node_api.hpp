@@ -8,7 +8,9 @@
 #include "pod/log_reader.hpp"
 #include "server/auth.hpp"
 #include "server/streams.hpp"
+#include "skiff/api/value.hpp"
 #include "skiff/lib/http/server.hpp"
+#include "skiff/node/kubelet/kubelet.hpp"
 #include "stats/stats.hpp"
 
 namespace skiff::kubelet {
@@ -52,5 +54,11 @@ class NodeApi final : public http::Handler {
 
 // Parses the query of /containerLogs. Fails with bad_request on an invalid value.
 Result<LogOptions> parse_log_options(const http::Query& query, WallTime now);
+
+// The kubelet's /configz endpoint: the effective settings as a KubeletConfiguration
+// (kubelet.config.k8s.io/v1beta1).
+
+// Pure: {"kubeletconfig": {...}}.
+api::Value configz(const Options& options);
 
 }  // namespace skiff::kubelet

@@ -2,8 +2,10 @@
 // monitoring, `kubectl top` and autoscalers.
 #pragma once
 
+#include <concepts>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,10 +13,33 @@
 #include "common/node_usage.hpp"
 #include "node/pressure.hpp"
 #include "skiff/api/editors/kubeletstats.hpp"
+#include "skiff/lib/base/clock.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
+
+// Writes metrics that are computed for one scrape, in the Prometheus text format.
+class Exposition {
+ public:
+  struct Metric {
+    const char* name;  // a counter if it ends in _total, else a gauge
+    const char* help;
+  };
+  using Labels = std::map<std::string, std::string>;
+
+  // `at` is when the value was measured, if that was not at the time of the scrape.
+  void add(const Metric& metric, const Labels& labels, double value,
+           std::optional<WallTime> at = std::nullopt);
+  void add(const Metric& metric, const Labels& labels, std::integral auto value,
+           std::optional<WallTime> at = std::nullopt) {
+    add(metric, labels, static_cast<double>(value), at);
+  }
+  std::string text() const;
+
+ private:
+  std::map<std::string_view, std::string> families_;
+};
 
 namespace statsapi = api::kubeletstatsv1alpha1;
 

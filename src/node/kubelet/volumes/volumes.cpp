@@ -6,7 +6,6 @@
 #include <array>
 #include <filesystem>
 
-#include "common/pod_files.hpp"
 #include "common/token.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/claims.hpp"

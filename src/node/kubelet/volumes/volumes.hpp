@@ -25,6 +25,7 @@
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
+#include "skiff/lib/base/result.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "skiff/node/runtime/state_space.hpp"
@@ -228,5 +229,13 @@ std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 // points survive updates. May rewrite the subPaths into `volumes`. Blocking.
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
                                    runtime::ContainerConfig& container);
+
+// Reads files that a pod can replace or lock. Opening a device node has side effects, and a FIFO or
+// a lease (fcntl(2)) would block the thread, so these are errors. Symlinks in `path` are resolved
+// as if `directory` were the root. Blocks.
+
+// Returns the last `max_bytes` of a regular file, or all of a shorter one.
+Result<std::string> read_pod_file(const std::string& directory, const std::string& path,
+                                  std::size_t max_bytes);
 
 }  // namespace skiff::kubelet

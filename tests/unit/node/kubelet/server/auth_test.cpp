@@ -1,9 +1,8 @@
 // Tests the kubelet API's authentication, authorization and /configz.
-#include "server/auth.hpp"
-
 #include <catch2/catch_test_macros.hpp>
 
-#include "server/configz.hpp"
+#include "server/auth.hpp"
+#include "server/node_api.hpp"
 #include "support/loop.hpp"
 
 namespace auth_test {
