@@ -8,18 +8,81 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/read.hpp>
 #include <boost/asio/write.hpp>
+#include <set>
 
 #include "port_redirect.hpp"
 #include "resolver.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/shares.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
-#include "upstream_nodes.hpp"
+#include "skiff/lib/linux/ranges.hpp"
 
 namespace skiff::dns {
+
+// Tracks whether the cluster has nodes with upstream's kubelet, whose pods query the servers' DNS
+// over the nodes' network, and who may send such queries. Use only on the node's strand.
+class UpstreamKubeletNodes {
+ public:
+  // `own_name` is the name of this node. *this must outlive the informer's task.
+  UpstreamKubeletNodes(Executor executor, client::TypedInformer<api::corev1::Node> nodes,
+                       std::string own_name, netlink::Ranges cluster_cidr)
+      : nodes_(nodes),
+        own_name_(std::move(own_name)),
+        cluster_cidr_(std::move(cluster_cidr)),
+        changed_(executor) {
+    nodes_.add_handler([this](const auto& before, const auto& now) { update(*before, *now); });
+  }
+  UpstreamKubeletNodes(const UpstreamKubeletNodes&) = delete;
+  UpstreamKubeletNodes& operator=(const UpstreamKubeletNodes&) = delete;
+
+  // The addresses on which this node should listen: none unless it is a server and the cluster has
+  // such nodes.
+  std::vector<netlink::IpAddress> listen_addresses() const {
+    std::vector<netlink::IpAddress> out;
+    if (names_.empty()) return out;
+    for (const std::string& text : wellknown::cluster_dns_addresses(*nodes_.get("", own_name_))) {
+      if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
+    }
+    return out;
+  }
+  // Returns when listen_addresses() may have changed.
+  Task<void> changed() { return changed_.wait(); }
+  // True for pods and nodes, while the cluster has such nodes. To answer anyone else would reveal
+  // the cluster's names, and make this an open resolver.
+  bool admits(const netlink::IpAddress& client) const {
+    return !names_.empty() && (cluster_cidr_.contains(client) || node_addresses_.contains(client));
+  }
+
+ private:
+  void update(api::corev1::Node before, api::corev1::Node now) {
+    if (before.status().addresses() != now.status().addresses()) {
+      for (const api::corev1::NodeAddress entry : before.status().addresses()) {
+        const auto address = netlink::IpAddress::parse(entry.address());
+        const auto at = address ? node_addresses_.find(*address) : node_addresses_.end();
+        if (at != node_addresses_.end()) node_addresses_.erase(at);
+      }
+      for (const api::corev1::NodeAddress entry : now.status().addresses()) {
+        if (const auto address = netlink::IpAddress::parse(entry.address()))
+          node_addresses_.insert(*address);
+      }
+    }
+    if (wellknown::runs_upstream_kubelet(before)) names_.erase(before.name());
+    if (wellknown::runs_upstream_kubelet(now)) names_.insert(now.name());
+    if (!names_.empty()) changed_.notify_all();
+  }
+
+  client::TypedInformer<api::corev1::Node> nodes_;
+  std::string own_name_;
+  netlink::Ranges cluster_cidr_;
+  std::set<std::string> names_;  // of the nodes with upstream's kubelet
+  std::multiset<netlink::IpAddress> node_addresses_;
+  Signal changed_;
+};
+
 namespace {
 
 using boost::system::error_code;
