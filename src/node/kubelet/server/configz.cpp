@@ -1,3 +1,4 @@
+// The kubelet's /configz endpoint.
 #include <fmt/format.h>
 
 #include "node/node.hpp"

@@ -55,10 +55,8 @@ class NodeApi final : public http::Handler {
 // Parses the query of /containerLogs. Fails with bad_request on an invalid value.
 Result<LogOptions> parse_log_options(const http::Query& query, WallTime now);
 
-// The kubelet's /configz endpoint: the effective settings as a KubeletConfiguration
-// (kubelet.config.k8s.io/v1beta1).
-
-// Pure: {"kubeletconfig": {...}}.
+// The body of /configz: the effective settings as a KubeletConfiguration
+// (kubelet.config.k8s.io/v1beta1), in {"kubeletconfig": {...}}. Pure.
 api::Value configz(const Options& options);
 
 }  // namespace skiff::kubelet

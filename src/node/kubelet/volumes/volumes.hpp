@@ -230,11 +230,10 @@ std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
                                    runtime::ContainerConfig& container);
 
-// Reads files that a pod can replace or lock. Opening a device node has side effects, and a FIFO or
-// a lease (fcntl(2)) would block the thread, so these are errors. Symlinks in `path` are resolved
-// as if `directory` were the root. Blocks.
-
-// Returns the last `max_bytes` of a regular file, or all of a shorter one.
+// Reads a file that a pod can replace or lock. Opening a device node has side effects, and a FIFO
+// or a lease (fcntl(2)) would block the thread, so these are errors. Symlinks in `path` are
+// resolved as if `directory` were the root. Returns the last `max_bytes` of a regular file, or all
+// of a shorter one. Blocks.
 Result<std::string> read_pod_file(const std::string& directory, const std::string& path,
                                   std::size_t max_bytes);
 
