@@ -70,7 +70,7 @@ class Kubelet::Impl {
         statuses_(env, client),
         node_(env, client, runtime, images, events_, options_),
         allocations_(node_.allocatable()),
-        eviction_(env, options_, runtime, images, local_volumes_, node_,
+        eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
                   [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers),
@@ -91,7 +91,7 @@ class Kubelet::Impl {
                  services_,
                  node_.allocatable(),
                  allocations_,
-                 node_.pressures(),
+                 pressures_,
                  devices_,
                  dra_,
                  [this] { return workers(); }},
@@ -126,6 +126,7 @@ class Kubelet::Impl {
 
   Task<Result<void>> start(TaskGroup& group) {
     SKIFF_CO_CHECK(eviction_.load_thresholds());
+    node_.set_pressures(&pressures_);
     SKIFF_CO_CHECK(server_.listen());
     listening_ = true;
     if (const Result<void> open = devices_.start(); !open) {
@@ -541,6 +542,7 @@ class Kubelet::Impl {
   StatusWriter statuses_;
   NodeReporter node_;
   AllocationManager allocations_;
+  PressureSet pressures_;
   EvictionManager eviction_;
   http::Client probes_;
   client::TypedInformer<corev1::Service> services_;

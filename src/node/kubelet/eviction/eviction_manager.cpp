@@ -156,8 +156,8 @@ Task<bool> EvictionManager::synchronize() {
   auto measure = checking_disks_ ? read_signals() : collect_garbage();
   const Signals signals = co_await std::move(measure);
   std::vector<ThresholdBreach> all = all_breaches(signals);
-  std::erase_if(
-      all, [&](const auto& b) { return deferred(b) && !node_.pressures().contains(b.condition); });
+  std::erase_if(all,
+                [&](const auto& b) { return deferred(b) && !pressures_.contains(b.condition); });
   co_await report_conditions(all);
   std::vector<std::pair<ThresholdBreach, Duration>> due;  // with the grace period of pods
   for (const ThresholdBreach& hard : thresholds_met(hard_, signals)) due.emplace_back(hard, 0s);
@@ -241,8 +241,8 @@ Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>
                 [&](const auto& c) { return now - c.second >= kPressureTransitionPeriod; });
   PressureSet conditions;
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
-  if (conditions == node_.pressures()) co_return;
-  node_.set_pressures(std::move(conditions));
+  if (conditions == pressures_) co_return;
+  pressures_ = std::move(conditions);
   co_await node_.try_report();
 }
 

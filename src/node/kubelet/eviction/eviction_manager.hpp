@@ -21,13 +21,14 @@ class EvictionManager {
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
-                  Workers workers)
+                  PressureSet& pressures, Workers workers)
       : env_(env),
         options_(options),
         runtime_(runtime),
         images_(images),
         local_volumes_(local_volumes),
         node_(node),
+        pressures_(pressures),
         workers_(std::move(workers)) {}
 
   // Parses the thresholds in the options. Call before run().
@@ -75,6 +76,7 @@ class EvictionManager {
   runtime::ImageService& images_;
   LocalVolumes& local_volumes_;
   NodeReporter& node_;
+  PressureSet& pressures_;
   Workers workers_;
   std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;

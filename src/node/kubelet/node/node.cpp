@@ -210,7 +210,7 @@ void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status
   };
   const auto pressure = [&](const char* type, const char* bad, const char* bad_message,
                             const char* good, const char* good_message) {
-    const bool under_pressure = pressures_.contains(type);
+    const bool under_pressure = pressures_ != nullptr && pressures_->contains(type);
     add(type, under_pressure, under_pressure ? bad : good,
         under_pressure ? bad_message : good_message);
   };

@@ -45,9 +45,8 @@ class NodeReporter {
   // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
   // during a shutdown. `message` gives the cause.
   void set_ready(bool ready, std::string message);
-  // The pressure conditions, which the next report shows.
-  const std::set<std::string>& pressures() const noexcept { return pressures_; }
-  void set_pressures(std::set<std::string> pressures) { pressures_ = std::move(pressures); }
+  // Read at each report; outlives this.
+  void set_pressures(const std::set<std::string>* pressures) { pressures_ = pressures; }
   // Status from other components, fetched for each report.
   struct Extras {
     std::map<std::string, DeviceManager::Count> devices;  // by resource
@@ -91,7 +90,7 @@ class NodeReporter {
   std::string uid_;
   bool ready_ = true;
   std::string not_ready_message_;
-  std::set<std::string> pressures_;
+  const std::set<std::string>* pressures_ = nullptr;
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   std::int64_t node_revision_ = 0;         // of the Node as last read
   std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted

@@ -338,14 +338,11 @@ TEST_CASE("node: a resource of a removed device plugin is available only through
     fs::create_directories(node.options.root_dir + "/device-plugins");
     std::ofstream(node.options.root_dir + "/device-plugins/resources")
         << R"({"resources": [{"name": "a.io/b"}]})";
-    DeviceManager devices(node.loop.env, node.options);
-    REQUIRE(devices.start().has_value());
-    node.context.devices = &devices;
+    REQUIRE(node.devices.start().has_value());
     node.start();
     CHECK(node.status()["phase"].as_string() == (mapped ? "Running" : "Failed"));
-    node.tasks.group.spawn("stop", devices.stop());
+    node.tasks.group.spawn("stop", node.devices.stop());
     node.loop.run(5s);
-    node.context.devices = nullptr;
   }
 }
 
