@@ -1,4 +1,4 @@
-// The factories of the built-in controllers, and the aliases that all of them use.
+// The factories of the built-in controllers, and the aliases and helpers that they share.
 #pragma once
 
 #include <memory>
@@ -30,6 +30,20 @@ std::vector<Ptr<T>> all_where(client::TypedInformer<T> objects, const auto& pred
     if (predicate(*object)) out.push_back(std::move(object));
   }
   return out;
+}
+
+template <class T>
+Task<Result<Ptr<T>>> null_if_not_found(Task<Result<Ptr<T>>> request) {
+  Result<Ptr<T>> object = co_await std::move(request);
+  if (!object && object.error().code == Code::not_found) co_return Ptr<T>();
+  co_return object;
+}
+
+// Reads an object from the API server, for a decision that a stale cache would make unsafe. Returns
+// null if it does not exist.
+template <class T>
+Task<Result<Ptr<T>>> get_live(const CachedResource<T>& resource, const NamespacedName& key) {
+  return null_if_not_found<T>(resource.uncached().get(key));
 }
 
 // Returns null if the options or the Kubernetes release leave the controller nothing to do.

@@ -28,4 +28,17 @@ std::vector<CustomResource> deletable_built_in_resources();
 Task<Result<std::vector<CustomResource>>> discover_deletable(ReadApi read_api, std::string group,
                                                              std::string version, const char* verb);
 
+// Maps a kind, built in or from a CRD, to its resource, as for an HPA's scaleTargetRef.
+class RestMapper {
+ public:
+  // The informer must outlive this, and must not have been started yet.
+  explicit RestMapper(client::TypedInformer<Crd> definitions);
+
+  // The result has no namespace or name. Fails with not_found if the kind is not served.
+  Result<Ref> find(const std::string& api_version, const std::string& kind) const;
+
+ private:
+  client::TypedInformer<Crd> definitions_;
+};
+
 }  // namespace skiff::controllers

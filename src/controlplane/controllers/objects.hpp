@@ -1,4 +1,4 @@
-// Accessors for API objects, shared by several controllers. Pure functions.
+// Short names and accessors for API objects, shared by several controllers. Pure functions.
 #pragma once
 
 #include <cstdint>
@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "api_types.hpp"
 #include "skiff/api/controller/helpers.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -19,9 +19,34 @@
 
 namespace skiff::controllers {
 
+namespace corev1 = api::corev1;
+namespace metav1 = api::metav1;
+
+using api::Document;
+using api::Editor;
+using api::ListView;
 using api::ObjectPtr;
+using api::omit_empty;
+using api::Ptr;
 using api::set_condition;
 using api::Value;
+
+// An owned list that can be assigned to a list field. Create it with to_list().
+template <class T>
+using ListDocument = Document<ListView<T>>;
+
+template <class T>
+ListDocument<T> to_list(std::vector<Document<T>> items) {
+  api::Value list = api::Value::array();
+  for (Document<T>& item : items) list.push_back(std::move(item).release());
+  return ListDocument<T>(std::move(list));
+}
+
+// A copy of `present`, or a new object if it is null.
+template <class T>
+Document<T> copy_or_new(const Ptr<T>& present) {
+  return present ? Document<T>(*present) : Document<T>();
+}
 
 using PodPtr = Ptr<corev1::Pod>;
 

@@ -5,7 +5,6 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/editors/apiregistration.hpp"
 #include "skiff/api/views/discovery.hpp"

@@ -1,8 +1,8 @@
 // The CustomResourceDefinition (CRD) controller: accepts names, establishes CRDs, and deletes all
 // custom resources before their CRD is removed ("Extend the Kubernetes API with
 // CustomResourceDefinitions").
+#include "controller.hpp"
 #include "custom_resources.hpp"
-#include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "writes.hpp"
 

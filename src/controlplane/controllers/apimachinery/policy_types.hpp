@@ -5,8 +5,8 @@
 #include <functional>
 #include <string>
 
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/editors/admissionregistration.hpp"
 

@@ -3,7 +3,6 @@
 // defines it.
 #include "controller.hpp"
 #include "custom_resources.hpp"
-#include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/editors/storagemigration.hpp"
 #include "skiff/api/feature_gates.hpp"

@@ -1,8 +1,8 @@
 // Bootstrap token Secrets ("Authenticating with Bootstrap Tokens").
 #pragma once
 
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {

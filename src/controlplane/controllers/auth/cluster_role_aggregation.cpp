@@ -1,8 +1,8 @@
 // The ClusterRole aggregation controller: a ClusterRole with an aggregationRule has the rules of
 // all roles that its selectors match. This is how a custom resource becomes part of "admin", "edit"
 // and "view".
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/selector.hpp"
 

@@ -1,7 +1,6 @@
 // The ServiceAccount controller and root CA publisher. Every namespace gets the ServiceAccount
 // "default", and the ConfigMap kube-root-ca.crt with the CA bundle that pods verify the API server
 // with.
-#include "api_types.hpp"
 #include "controller.hpp"
 #include "objects.hpp"
 

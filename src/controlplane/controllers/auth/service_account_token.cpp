@@ -1,8 +1,7 @@
 // The ServiceAccount token controller: fills Secrets of type kubernetes.io/service-account-token
 // with a long-lived token ("Manually create an API token for a ServiceAccount").
-#include "api_types.hpp"
 #include "controller.hpp"
-#include "live_read.hpp"
+#include "objects.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/lib/base/text.hpp"
 

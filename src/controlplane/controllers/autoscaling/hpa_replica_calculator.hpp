@@ -3,7 +3,7 @@
 #pragma once
 
 #include "autoscaling/hpa_metrics.hpp"
-#include "kinds.hpp"
+#include "custom_resources.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 
 namespace skiff::controllers {

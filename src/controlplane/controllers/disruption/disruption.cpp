@@ -1,14 +1,192 @@
 // The PodDisruptionBudget (PDB) controller: computes the allowed disruptions, which the eviction
 // subresource enforces.
-#include "controller.hpp"
-#include "disruption/disruption_plan.hpp"
-#include "kinds.hpp"
+#include <array>
+
+#include "custom_resources.hpp"
 #include "pod_index.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/editors/policy.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/autoscaling.hpp"
 
 namespace skiff::controllers {
 namespace {
+
+namespace policyv1 = api::policyv1;
+
+// The pods that one PDB selects.
+class BudgetTally final : public PodTally {
+ public:
+  struct Owner {
+    Document<metav1::OwnerReference> reference;
+    std::int64_t pods = 0;
+  };
+  // The pods' controllers, by UID, API version, kind and name.
+  using Owners = std::map<std::array<std::string, 4>, Owner>;
+
+  BudgetTally(metav1::LabelSelector selector_spec, api::LabelSelector selector,
+              std::vector<PodPtr> initial)
+      : PodTally(std::move(initial)),
+        selector_spec_(selector_spec),
+        selector_(std::move(selector)) {}
+  BudgetTally(const BudgetTally&) = delete;
+
+  bool applies_to(policyv1::PodDisruptionBudget budget) const {
+    return budget.spec().selector() == *selector_spec_;
+  }
+  bool selects(const PodPtr& pod) const { return pod && selector_.matches(pod->labels().json()); }
+  void set(const std::string& name, const PodPtr& pod) override;
+
+  std::int64_t pods() const { return std::ssize(pods_); }
+  std::int64_t healthy() const { return healthy_; }
+  // False for a pod that is not selected.
+  bool is_healthy(const std::string& name) const;
+  bool is_active(const std::string& name) const;
+  const Owners& owners() const { return owners_; }
+  // The name of the first pod with this controller, or "".
+  std::string pod_of(const std::string& owner_uid) const;
+  // The names of the pods without a controller.
+  const std::set<std::string>& unmanaged() const { return unmanaged_; }
+
+ private:
+  struct Selected {
+    std::optional<Owners::iterator> owner;
+    bool active;  // not being deleted
+    bool healthy;
+  };
+
+  Document<metav1::LabelSelector> selector_spec_;
+  api::LabelSelector selector_;
+  std::map<std::string, Selected> pods_;
+  std::int64_t healthy_ = 0;
+  Owners owners_;
+  std::set<std::string> unmanaged_;
+};
+
+struct BudgetPlan {
+  Document<policyv1::PodDisruptionBudgetStatus> status;
+  std::optional<Duration> requeue_after;
+  std::vector<std::string> not_deleted;  // pods whose eviction was granted and has timed out
+};
+
+// An eviction that was granted and did not happen is forgotten after this.
+constexpr Duration kDeletionTimeout = 2min;
+constexpr Duration kScaleRetryDelay = 30s;
+
+// Removes the evictions that have taken effect or timed out from status.disruptedPods.
+void prune_disrupted_pods(BudgetPlan& plan, api::MapView<std::string> disrupted,
+                          const BudgetTally& pods, WallTime now) {
+  plan.status.edit().clear_disrupted_pods();
+  for (const auto [name, time] : disrupted) {
+    if (!pods.is_active(std::string(name))) continue;
+    const Duration left = time_of(time).value_or(WallTime{}) + kDeletionTimeout - now;
+    if (left <= Duration{}) {
+      plan.not_deleted.emplace_back(name);
+      continue;
+    }
+    plan.status.edit().disrupted_pods().set(name, time);
+    plan.requeue_after = std::min(plan.requeue_after.value_or(left), left);
+  }
+}
+
+void set_allowed(Editor<policyv1::PodDisruptionBudgetStatus> status, std::int64_t allowed,
+                 std::string_view reason, std::string_view message, WallTime now) {
+  status.set_disruptions_allowed(allowed);
+  set_observed_condition(status,
+                         {"DisruptionAllowed", allowed > 0 ? "True" : "False", reason, message},
+                         status.view().observed_generation(), now);
+}
+
+// status.expectedPods and status.desiredHealthy.
+struct PodCounts {
+  std::int64_t expected;
+  std::int64_t healthy;
+};
+
+PodCounts required_counts(policyv1::PodDisruptionBudgetSpec spec, std::int64_t pods,
+                          std::int64_t scale) {
+  const Value& limit = spec.max_unavailable();
+  if (!limit.is_null()) {
+    const std::int64_t down = int_or_percent(limit, scale, true, 0);
+    return {scale, std::max<std::int64_t>(0, scale - down)};
+  }
+  const Value& minimum = spec.min_available();
+  if (minimum.is_string()) return {scale, int_or_percent(minimum, scale, true, 0)};
+  return {minimum.is_null() ? 0 : pods, minimum.as_int()};
+}
+
+void BudgetTally::set(const std::string& name, const PodPtr& pod) {
+  if (const auto old = pods_.extract(name)) {
+    if (old.mapped().healthy) --healthy_;
+    const auto owner = old.mapped().owner;
+    if (owner && --(*owner)->second.pods == 0) owners_.erase(*owner);
+    unmanaged_.erase(name);
+  }
+  if (!selects(pod)) return;
+  Selected selected{std::nullopt, !pod->deleting(), !pod->deleting() && api::is_ready(*pod)};
+  if (const auto reference = api::controller_of(*pod); reference.is_set()) {
+    selected.owner = owners_
+                         .try_emplace({reference.uid(), reference.api_version(), reference.kind(),
+                                       reference.name()})
+                         .first;
+    Owner& owner = (*selected.owner)->second;
+    if (owner.pods++ == 0) owner.reference = Document(reference);
+  } else {
+    unmanaged_.insert(name);
+  }
+  if (selected.healthy) ++healthy_;
+  pods_.emplace(name, selected);
+}
+
+bool BudgetTally::is_healthy(const std::string& name) const {
+  const auto pod = pods_.find(name);
+  return pod != pods_.end() && pod->second.healthy;
+}
+
+bool BudgetTally::is_active(const std::string& name) const {
+  const auto pod = pods_.find(name);
+  return pod != pods_.end() && pod->second.active;
+}
+
+std::string BudgetTally::pod_of(const std::string& owner_uid) const {
+  for (const auto& [name, pod] : pods_) {
+    if (pod.owner && (*pod.owner)->second.reference->uid() == owner_uid) return name;
+  }
+  return "";
+}
+
+// Returns true if the PDB depends on the desired replicas of its pods' owners.
+bool needs_scale(policyv1::PodDisruptionBudget budget) {
+  return budget.spec().has_max_unavailable() || budget.spec().min_available().is_string();
+}
+
+// `scale`: the sum of the desired replicas of the owners of `pods`. If it is unknown, the counts
+// stay and no eviction is allowed.
+BudgetPlan plan_budget(policyv1::PodDisruptionBudget budget, const BudgetTally& pods,
+                       const Result<std::int64_t>& scale, WallTime now) {
+  BudgetPlan plan;
+  plan.status = Document(budget.status());
+  const auto status = plan.status.edit();
+  if (!scale) {
+    set_allowed(status, 0, "SyncFailed", scale.error().message, now);
+    plan.requeue_after = kScaleRetryDelay;
+    return plan;
+  }
+  prune_disrupted_pods(plan, budget.status().disrupted_pods(), pods, now);
+  const PodCounts required = required_counts(budget.spec(), pods.pods(), *scale);
+  std::int64_t healthy = pods.healthy();
+  for (const auto [name, time] : plan.status->disrupted_pods()) {
+    if (pods.is_healthy(std::string(name))) --healthy;
+  }
+  const std::int64_t allowed =
+      required.expected <= 0 ? 0 : std::max<std::int64_t>(0, healthy - required.healthy);
+  status.set_current_healthy(healthy)
+      .set_desired_healthy(required.healthy)
+      .set_expected_pods(required.expected)
+      .set_observed_generation(budget.generation());
+  set_allowed(status, allowed, allowed > 0 ? "SufficientPods" : "InsufficientPods", "", now);
+  return plan;
+}
 
 namespace appsv1 = api::appsv1;
 

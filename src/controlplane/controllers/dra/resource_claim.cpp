@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "live_read.hpp"
+#include "controller.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/lib/base/budget.hpp"
 
@@ -13,6 +13,7 @@ namespace {
 
 using resourcev1::ResourceClaimTemplate;
 
+constexpr const char* kResourceClaimFinalizer = "resource.kubernetes.io/delete-protection";
 constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
 constexpr const char* kPodsByDeviceClaim = "device claim";
 constexpr const char* kPodsByTemplate = "device claim template";
@@ -81,17 +82,31 @@ Document<ResourceClaim> claim_from(corev1::Pod pod, const std::string& entry,
   return claim;
 }
 
-}  // namespace
-
-bool reserved_for(ResourceClaim claim, const std::string& pod_uid) {
-  return std::ranges::any_of(claim.status().reserved_for(),
-                             [&](auto consumer) { return consumer.uid() == pod_uid; });
-}
-
+// None of its containers runs or ever will.
 bool pod_done(corev1::Pod pod) {
   return api::is_pod_terminal(pod) || (pod.deleting() && pod.spec().node_name().empty());
 }
 
+// The actions that a pod's ResourceClaims require.
+struct PodClaimsPlan {
+  struct Missing {
+    std::string entry;              // its name in the pod's spec
+    Document<ResourceClaim> claim;  // to be created
+    std::string replaces;           // the claim that the pod's status names, or ""
+  };
+  std::vector<Missing> create;
+  // Entry -> claim, for those not yet in the pod's status.
+  std::vector<std::pair<std::string, std::string>> found;
+  // Allocated claims to reserve for a pod that was bound without the scheduler reserving them.
+  std::vector<Ptr<ResourceClaim>> reserve;
+  // Claims for an entry that has another one. They are created again if a response is lost.
+  std::vector<Ptr<ResourceClaim>> duplicates;
+  // Entry -> template that does not exist.
+  std::vector<std::pair<std::string, std::string>> no_template;
+};
+template <class T>
+using FindByName = std::function<Ptr<T>(const std::string& name)>;  // in the pod's namespace
+// `owned`: claims whose controller is the pod.
 PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& find_claim,
                               const FindByName<ResourceClaimTemplate>& find_template,
                               const std::vector<Ptr<ResourceClaim>>& owned) {
@@ -139,6 +154,13 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
   return plan;
 }
 
+struct ResourceClaimPlan {
+  std::optional<Document<resourcev1::ResourceClaimStatus>> status;  // replaces the present one
+  bool remove_finalizer = false;  // nothing is allocated: the finalizer can go
+  bool remove = false;            // made for a pod that does not need it any more
+};
+// `done` holds the UIDs of finished consumers. `owner` is the pod named by the claim's owner
+// reference, or unset.
 ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& done,
                              corev1::Pod owner) {
   ResourceClaimPlan plan;
@@ -159,8 +181,6 @@ ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& d
                 (owner.uid() != reference.uid() || pod_done(owner));
   return plan;
 }
-
-namespace {
 
 // Creates the claims of pods from templates, and reserves claims for pods that are already bound.
 class PodClaimController final : public LoopController {
@@ -335,6 +355,11 @@ Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {
 }
 
 }  // namespace
+
+bool reserved_for(ResourceClaim claim, const std::string& pod_uid) {
+  return std::ranges::any_of(claim.status().reserved_for(),
+                             [&](auto consumer) { return consumer.uid() == pod_uid; });
+}
 
 std::unique_ptr<Controller> make_pod_resource_claims(Context context, const Options&) {
   return std::make_unique<PodClaimController>(context);

@@ -1,7 +1,6 @@
 // The pod garbage collector (PodGC). Deletes terminated pods above a threshold, pods of deleted
 // nodes, unscheduled terminating pods, and pods stuck on an out-of-service node.
 #include "controller.hpp"
-#include "live_read.hpp"
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "pod_tally.hpp"

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "objects.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/selector.hpp"

@@ -5,7 +5,6 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/controller/node_addresses.hpp"
 #include "skiff/api/controller/port_users.hpp"

@@ -4,7 +4,6 @@
 #include <optional>
 #include <string>
 
-#include "api_types.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {

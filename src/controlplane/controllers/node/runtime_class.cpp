@@ -1,7 +1,7 @@
 // Creates the RuntimeClass for NVIDIA's container runtime when a node's status reports that
 // runtime. If deleted, it is recreated when another such node appears or the controller restarts.
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 #include "skiff/api/editors/node.hpp"
 
 namespace skiff::controllers {

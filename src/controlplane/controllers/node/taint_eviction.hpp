@@ -1,8 +1,8 @@
 // The eviction of a pod, shared by the controllers for node taints and device taints.
 #pragma once
 
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 
 namespace skiff::controllers {
 

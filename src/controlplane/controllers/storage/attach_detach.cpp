@@ -7,7 +7,7 @@
 // use the volume. The kubelet mounts only if the Node lists the volume as both in use and attached.
 // The exceptions are a node that is out of service, and one that is not ready after
 // kMaxUnmountWait.
-#include "live_read.hpp"
+#include "controller.hpp"
 #include "objects.hpp"
 #include "pod_index.hpp"
 #include "skiff/api/helpers/claims.hpp"

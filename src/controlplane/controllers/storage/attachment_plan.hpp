@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "api_types.hpp"
+#include "objects.hpp"
 #include "skiff/api/editors/storage.hpp"
 
 namespace skiff::controllers {

@@ -2,8 +2,8 @@
 // from any StorageClass.
 #pragma once
 
-#include "api_types.hpp"
 #include "controller.hpp"
+#include "objects.hpp"
 
 namespace skiff::controllers {
 

@@ -1,6 +1,6 @@
 // The PersistentVolume controller: binds each PersistentVolumeClaim (PVC) to a volume or requests
 // dynamic provisioning, and updates volumes whose PVC was deleted.
-#include "live_read.hpp"
+#include "controller.hpp"
 #include "pod_tally.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/default_class.hpp"

@@ -5,7 +5,6 @@
 #include <span>
 #include <string>
 
-#include "api_types.hpp"
 #include "objects.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/api/volume_match.hpp"
