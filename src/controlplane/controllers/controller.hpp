@@ -46,6 +46,19 @@ Task<Result<Ptr<T>>> get_live(const CachedResource<T>& resource, const Namespace
   return null_if_not_found<T>(resource.uncached().get(key));
 }
 
+// Updates `object` if it `exists`, and otherwise creates it.
+template <class T>
+Task<Result<Ptr<T>>> create_or_update(const CachedResource<T>& resource, bool exists,
+                                      Document<T> object, Outcome* outcome) {
+  return exists ? resource.update(std::move(object), outcome)
+                : resource.create(std::move(object), outcome);
+}
+
+// For a write whose failure does not end the reconcile.
+inline void retry_if_failed(const ResultBase& written, Outcome* outcome) {
+  if (!written) outcome->retry = written.error();
+}
+
 // Returns null if the options or the Kubernetes release leave the controller nothing to do.
 using ControllerFactory = std::unique_ptr<Controller>(Context context, const Options& options);
 

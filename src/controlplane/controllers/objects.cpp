@@ -50,7 +50,7 @@ bool pod_available(corev1::Pod pod, Duration min_ready, WallTime now,
   if (!since) return false;
   const Duration left = *since + min_ready - now;
   if (left <= Duration{}) return true;
-  if (wait != nullptr && (!*wait || left < **wait)) *wait = left;
+  if (wait != nullptr) keep_earliest(*wait, left);
   return false;
 }
 

@@ -81,6 +81,12 @@ void set_observed_condition(auto status, const api::ConditionUpdate& update,
   }
 }
 
+// Makes `earliest` the lower of the two. Nullopt stands for never.
+template <class T>
+void keep_earliest(std::optional<T>& earliest, std::type_identity_t<std::optional<T>> other) {
+  if (other && (!earliest || *other < *earliest)) earliest = other;
+}
+
 // Nullopt if `text` is empty or not a timestamp.
 std::optional<WallTime> time_of(std::string_view text);
 WallTime created_at(api::ObjectView object);  // the epoch if it is unknown

@@ -206,8 +206,8 @@ Task<Result<void>> ManifestController::create_addon_crd() {
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
     Value definition = *api::parse_yaml(kDefinition);
     const client::Ref at = client::resources::kCustomResourceDefinitions;
-    const auto created = co_await client_.create(at, std::move(definition));
-    if (!created && created.error().code != Code::already_exists) co_return created.error();
+    SKIFF_CO_CHECK(
+        ignore_error(Code::already_exists, co_await client_.create(at, std::move(definition))));
     // The CRD is established by a controller, possibly on another server.
     if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
       co_return Error{Code::unavailable, "the Addon CRD is not established yet"};

@@ -82,9 +82,7 @@ Task<Result<void>> record_shared_token(client::Client* client, JoinRole role) {
   api::Value record = api::Document<api::corev1::ConfigMap>().release();
   api::edit<api::corev1::ConfigMap>(record).metadata().set_name(ref.name);
   ref.name.clear();
-  const auto created = co_await client->create(ref, std::move(record));
-  if (!created && created.error().code != Code::already_exists) co_return created.error();
-  co_return Result<void>();
+  co_return ignore_error(Code::already_exists, co_await client->create(ref, std::move(record)));
 }
 
 }  // namespace

@@ -266,9 +266,8 @@ class FlowControlController final : public LoopController {
     const Ptr<T> present = objects.get(desired->object->key());
     std::optional<Document<T>> next = restore_default(*desired, *present);
     if (!next) co_return Result<void>();
-    auto write = present ? objects.update(std::move(*next), outcome)
-                         : objects.create(std::move(*next), outcome);
-    SKIFF_CO_CHECK(co_await std::move(write));
+    SKIFF_CO_CHECK(
+        co_await create_or_update(objects, present != nullptr, std::move(*next), outcome));
     co_return Result<void>();
   }
 

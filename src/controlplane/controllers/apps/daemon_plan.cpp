@@ -142,10 +142,7 @@ void DaemonPlanner::sync_node(const NodePods& on_node) {
 void DaemonPlanner::handle_terminal_pod(const PodPtr& pod, const std::string& node) {
   if (pod->status().phase() == "Failed") {
     const Duration wait = snapshot_.failure_delay(node);
-    if (wait > Duration{}) {
-      if (!plan_.requeue_after || wait < *plan_.requeue_after) plan_.requeue_after = wait;
-      return;
-    }
+    if (wait > Duration{}) return keep_earliest(plan_.requeue_after, wait);
   }
   plan_.finished.push_back(pod);
   plan_.removed.push_back(pod);

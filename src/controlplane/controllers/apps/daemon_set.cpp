@@ -117,17 +117,14 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   record_finished(set, plan);
   auto status = std::move(plan.status);
   if (history.collisions > 0) status.edit().set_collision_count(history.collisions);
-  const auto done = co_await apply_plan(set, snapshot.hash, std::move(plan), &outcome);
-  if (!done) outcome.retry = done.error();
-  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
-  if (!stored) outcome.retry = stored.error();
+  retry_if_failed(co_await apply_plan(set, snapshot.hash, std::move(plan), &outcome), &outcome);
+  retry_if_failed(co_await sets_.store_status(set, std::move(status), &outcome), &outcome);
   std::set<std::string> live;
   for (const RevisionPtr& revision : history.all) {
     const std::string hash = revision_hash(*revision);
     if (hash == snapshot.hash || tally->has_revision(hash)) live.insert(revision->name());
   }
-  const auto truncated = co_await revisions_.truncate(set, history, std::move(live), &outcome);
-  if (!truncated) outcome.retry = truncated.error();
+  retry_if_failed(co_await revisions_.truncate(set, history, std::move(live), &outcome), &outcome);
   co_return outcome;
 }
 

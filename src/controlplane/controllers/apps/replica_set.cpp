@@ -56,16 +56,14 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   outcome.pending = counts.available != replicas_or_default(set->spec()) || counts.terminating > 0;
   ReplicaFailure failure;
   if (!set->deleting()) {
-    const Result<void> managed =
-        co_await manage_replicas(set, tally, std::move(related), &outcome, &failure);
-    if (!managed) outcome.retry = managed.error();
+    retry_if_failed(co_await manage_replicas(set, tally, std::move(related), &outcome, &failure),
+                    &outcome);
   }
   if (!outcome.requeue_after && counts.next_available) {
     outcome.requeue_after = *counts.next_available - (context_.env.clock->now() - counted_at);
   }
   auto status = replica_status(*set, counts, failure, reports_terminating_, now());
-  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
-  if (!stored) outcome.retry = stored.error();
+  retry_if_failed(co_await sets_.store_status(set, std::move(status), &outcome), &outcome);
   co_return outcome;
 }
 

@@ -121,15 +121,12 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   co_await write_claims(set, &plan, &outcome);
   for (const WorkloadEvent& planned : plan.events) report(*set, planned);
   co_await write_pods(set, std::move(plan), &outcome);
-  const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
-  if (!stored) outcome.retry = stored.error();
+  retry_if_failed(co_await sets_.store_status(set, std::move(status), &outcome), &outcome);
   std::set<std::string> live{snapshot.current.name, snapshot.update.name};
   for (const RevisionPtr& revision : history.all) {
     if (tally->has_revision(revision->name())) live.insert(revision->name());
   }
-  const Result<void> truncated =
-      co_await revisions_.truncate(set, history, std::move(live), &outcome);
-  if (!truncated) outcome.retry = truncated.error();
+  retry_if_failed(co_await revisions_.truncate(set, history, std::move(live), &outcome), &outcome);
   co_return outcome;
 }
 

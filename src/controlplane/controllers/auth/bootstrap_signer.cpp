@@ -51,9 +51,8 @@ class BootstrapSigner final : public LoopController {
     const auto present = config_maps_.get(key);
     std::optional<Document<corev1::ConfigMap>> desired = plan(present);
     if (!desired || **desired == *present) co_return outcome;
-    auto write = present ? config_maps_.update(std::move(*desired), &outcome)
-                         : config_maps_.create(std::move(*desired), &outcome);
-    SKIFF_CO_CHECK(co_await std::move(write));
+    SKIFF_CO_CHECK(
+        co_await create_or_update(config_maps_, present != nullptr, std::move(*desired), &outcome));
     co_return outcome;
   }
 

@@ -22,8 +22,7 @@ std::optional<WallTime> expires_at(Csr request) {
     if (!since || (c.type() != "Approved" && c.type() != "Denied" && c.type() != "Failed"))
       continue;
     const bool waits = c.type() == "Approved" && request.status().certificate().empty();
-    const WallTime end = *since + (waits ? kPendingTtl : kDecidedTtl) + kRounding;
-    first = std::min(first.value_or(end), end);
+    keep_earliest(first, *since + (waits ? kPendingTtl : kDecidedTtl) + kRounding);
   }
   return first;
 }

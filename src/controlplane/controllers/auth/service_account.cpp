@@ -35,9 +35,8 @@ class PerNamespace : public LoopController {
     Document<T> desired = copy_or_new(present);
     desired.edit().metadata().set_name(object_name_).set_namespace(key.name);
     set_content(desired.edit());
-    auto write = present ? objects_.update(std::move(desired), &outcome)
-                         : objects_.create(std::move(desired), &outcome);
-    const auto written = co_await std::move(write);
+    const auto written =
+        co_await create_or_update(objects_, present != nullptr, std::move(desired), &outcome);
     if (!written && !is_expected(written.error())) co_return written.error();
     co_return outcome;
   }

@@ -32,9 +32,8 @@ class TrustBundlePublisher final : public LoopController {
       if (existing) bundle = Document(*existing);
       bundle.edit().metadata().set_name(key_.name);
       bundle.edit().spec().set_signer_name(kServingSigner).set_trust_bundle(ca_pem_);
-      auto writing = existing ? bundles_.update(std::move(bundle), &outcome)
-                              : bundles_.create(std::move(bundle), &outcome);
-      SKIFF_CO_CHECK(co_await std::move(writing));
+      SKIFF_CO_CHECK(
+          co_await create_or_update(bundles_, existing != nullptr, std::move(bundle), &outcome));
     }
     const auto all = bundles_.list();
     for (const auto& other : all) {

@@ -52,8 +52,7 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
   }
   for (WorkloadEvent& planned : plan.events)
     event(*cron, planned.type, planned.reason, std::move(planned.message));
-  const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);
-  if (!removed) outcome.retry = removed.error();
+  retry_if_failed(co_await remove_jobs(cron, std::move(plan.removed), &outcome), &outcome);
   const auto replaced = co_await remove_jobs(cron, std::move(plan.replaced), &outcome);
   if (!replaced) {
     outcome.retry = replaced.error();
@@ -67,8 +66,7 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
       outcome.retry = job.error();
     }
   }
-  const auto stored = co_await crons_.store_status(cron, std::move(plan.status), &outcome);
-  if (!stored) outcome.retry = stored.error();
+  retry_if_failed(co_await crons_.store_status(cron, std::move(plan.status), &outcome), &outcome);
   co_return outcome;
 }
 

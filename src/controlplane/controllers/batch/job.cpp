@@ -129,8 +129,7 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
   const auto stored = co_await store_counts(job, std::move(plan), &outcome);
   if (changed && stored) co_return outcome;
   outcome.retry = (changed ? stored : changed).error();
-  outcome.requeue_after =
-      std::min(outcome.requeue_after.value_or(Duration::max()), kMaxJobRetryDelay);
+  keep_earliest(outcome.requeue_after, kMaxJobRetryDelay);
   co_return outcome;
 }
 

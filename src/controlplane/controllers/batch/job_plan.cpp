@@ -50,9 +50,7 @@ class JobPlanner {
   };
 
   bool suspended() const { return spec_.suspend(); }
-  void requeue_after(Duration after) {
-    if (!plan_.requeue_after || after < *plan_.requeue_after) plan_.requeue_after = after;
-  }
+  void requeue_after(Duration after) { keep_earliest(plan_.requeue_after, after); }
 
   void flush_uncounted();
   void count_finished();

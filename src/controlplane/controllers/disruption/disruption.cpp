@@ -85,7 +85,7 @@ void prune_disrupted_pods(BudgetPlan& plan, api::MapView<std::string> disrupted,
       continue;
     }
     plan.status.edit().disrupted_pods().set(name, time);
-    plan.requeue_after = std::min(plan.requeue_after.value_or(left), left);
+    keep_earliest(plan.requeue_after, left);
   }
 }
 

@@ -55,8 +55,7 @@ std::optional<WallTime> eviction_time(DeviceRequestAllocationResult device, Devi
     if (toleration.effect() != DeviceTaintEffect::kNoExecute) continue;
     if (!api::tolerates(toleration.json(), taint.json())) continue;
     if (!toleration.has_toleration_seconds()) return std::nullopt;
-    const std::int64_t timeout = std::max<std::int64_t>(toleration.toleration_seconds(), 0);
-    seconds = std::min(seconds.value_or(timeout), timeout);
+    keep_earliest(seconds, std::max<std::int64_t>(toleration.toleration_seconds(), 0));
   }
   return time_of(taint.time_added()).value_or(WallTime{}) + clamped_seconds(seconds.value_or(0));
 }
@@ -157,15 +156,12 @@ class DeviceTaintEviction final : public LoopController {
   std::optional<WallTime> claim_eviction_time(ResourceClaim claim) const {
     std::optional<WallTime> first;
     for (const auto device : claim.status().allocation().devices().results()) {
-      for (const DeviceTaint taint : taints_of(device)) {
-        const auto when = eviction_time(device, taint);
-        if (when) first = std::min(first.value_or(*when), *when);
-      }
+      for (const DeviceTaint taint : taints_of(device))
+        keep_earliest(first, eviction_time(device, taint));
       if (!rules_) continue;
       for (const auto& rule : rules_->all()) {
-        if (!selects(*rule, device)) continue;
-        const auto when = eviction_time(device, rule->spec().taint());
-        if (when) first = std::min(first.value_or(*when), *when);
+        if (selects(*rule, device))
+          keep_earliest(first, eviction_time(device, rule->spec().taint()));
       }
     }
     return first;
@@ -177,9 +173,8 @@ class DeviceTaintEviction final : public LoopController {
     if (pod.spec().node_name().empty()) return first;
     for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
       const auto claim = claims_.get(pod.ns(), api::resource_claim_name(pod, entry).value_or(""));
-      if (!claim || !reserved_for(*claim, pod.uid())) continue;
-      const auto when = claim_eviction_time(*claim);
-      if (when) first = std::min(first.value_or(*when), *when);
+      if (claim && reserved_for(*claim, pod.uid()))
+        keep_earliest(first, claim_eviction_time(*claim));
     }
     return first;
   }
@@ -221,9 +216,7 @@ Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
 }
 
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
-  if (key.ns.empty()) {
-    co_return co_await report_progress(key);
-  }
+  if (key.ns.empty()) co_return co_await report_progress(key);
   Outcome outcome;
   const auto pod = pods_.get(key);
   if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) {

@@ -247,8 +247,7 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
     }
   }
   for (const auto& claim : plan.duplicates) {
-    const auto removed = co_await claims_.remove(claim, &outcome);
-    if (!removed) outcome.retry = removed.error();
+    retry_if_failed(co_await claims_.remove(claim, &outcome), &outcome);
   }
   for (PodClaimsPlan::Missing& missing : plan.create) {
     const auto created = co_await claims_.create(std::move(missing.claim), &outcome);
@@ -260,8 +259,7 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
     }
   }
   if (!plan.found.empty()) {
-    const auto recorded = co_await record_claims(pod, &plan, &outcome);
-    if (!recorded) outcome.retry = recorded.error();
+    retry_if_failed(co_await record_claims(pod, &plan, &outcome), &outcome);
   }
   for (const auto& claim : plan.reserve) {
     Document status(claim->status());
@@ -271,8 +269,7 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
         .set_resource("pods")
         .set_name(pod->name())
         .set_uid(pod->uid());
-    const auto stored = co_await claims_.store_status(claim, std::move(status), &outcome);
-    if (!stored) outcome.retry = stored.error();
+    retry_if_failed(co_await claims_.store_status(claim, std::move(status), &outcome), &outcome);
   }
   co_return outcome;
 }
@@ -291,8 +288,7 @@ Task<Result<void>> PodClaimController::record_claims(Ptr<corev1::Pod> pod,
   const auto written = co_await pods_.uncached().patch(pod->key(), api::PatchType::strategic,
                                                        std::move(patch), "status");
   if (written) outcome->wrote(pods_.untyped(), *written->object());
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  co_return Result<void>();
+  co_return ignore_error(Code::not_found, written);
 }
 
 // Deallocates a claim when its last pod has finished, and deletes it if it was made for that pod.

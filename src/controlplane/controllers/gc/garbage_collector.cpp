@@ -442,9 +442,7 @@ Task<Result<void>> GarbageCollector::delete_object(std::uint16_t resource, AnyOb
   options.propagation_policy = std::move(policy);
   // If its owners have changed since they were classified, they must be classified again.
   options.resource_version = object->resource_version();
-  const auto removed = co_await objects_of(resource).remove(object, options);
-  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  co_return Result<void>{};
+  co_return ignore_error(Code::not_found, co_await objects_of(resource).remove(object, options));
 }
 
 Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, AnyObject object,
@@ -454,8 +452,7 @@ Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, Any
     edit.metadata().owner_references().erase_if(
         [&](auto reference) { return std::ranges::binary_search(owners, reference.uid()); });
   });
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  co_return Result<void>{};
+  co_return ignore_error(Code::not_found, written);
 }
 
 Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, AnyObject object) {
@@ -483,9 +480,8 @@ Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
 Task<Result<void>> GarbageCollector::remove_finalizer(GraphNode node, const char* finalizer) {
   SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
   if (!object) co_return Result<void>{};
-  const auto written = co_await objects_of(node.resource).remove_finalizer(object, finalizer);
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  co_return Result<void>{};
+  co_return ignore_error(Code::not_found,
+                         co_await objects_of(node.resource).remove_finalizer(object, finalizer));
 }
 
 }  // namespace

@@ -239,9 +239,8 @@ Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
   for (const auto& finalizer : ns->spec().finalizers()) {
     if (finalizer != kFinalizer) next.edit().spec().finalizers().add(finalizer);
   }
-  const auto done = co_await namespaces_.uncached().update(std::move(next), "finalize");
-  if (!done && done.error().code != Code::not_found) co_return done.error();
-  co_return Result<void>{};
+  co_return ignore_error(Code::not_found,
+                         co_await namespaces_.uncached().update(std::move(next), "finalize"));
 }
 
 }  // namespace

@@ -194,9 +194,8 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
   }
   Document<corev1::Endpoints> subject;
   subject.edit().set_metadata(next->metadata());
-  auto write = present ? endpoints_.update(std::move(next), &outcome)
-                       : endpoints_.create(std::move(next), &outcome);
-  const auto written = co_await std::move(write);
+  const auto written =
+      co_await create_or_update(endpoints_, present != nullptr, std::move(next), &outcome);
   if (written) {
     tally->written_version = (*written)->resource_version();
   } else if (!namespace_terminating(written.error())) {

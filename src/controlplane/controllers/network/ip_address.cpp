@@ -27,8 +27,8 @@ class IpAddressController final : public LoopController {
         SKIFF_CO_CHECK(co_await addresses_.remove(known, &outcome));
     }
     for (const std::string& address : desired) {
-      const auto created = co_await addresses_.create(make_ip_address(address, *service), &outcome);
-      if (!created) outcome.retry = created.error();
+      retry_if_failed(co_await addresses_.create(make_ip_address(address, *service), &outcome),
+                      &outcome);
     }
     co_return outcome;
   }

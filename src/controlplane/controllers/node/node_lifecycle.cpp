@@ -213,8 +213,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   if (wants_eviction_taint(*node)) {
     const std::optional<Duration> delay = acquire_eviction_permit(key.name);
     evict = delay == Duration{};
-    if (delay && !evict)
-      outcome.requeue_after = std::min(outcome.requeue_after.value_or(*delay), *delay);
+    if (!evict) keep_earliest(outcome.requeue_after, delay);
   } else {
     leave_eviction_queue(key.name);
   }

@@ -110,8 +110,7 @@ std::optional<Duration> eviction_delay(corev1::Pod pod, ListView<corev1::Taint> 
         [&](corev1::Toleration t) { return api::tolerates(t.json(), taint.json()); });
     if (!used.is_set()) return Duration{};
     if (!used.has_toleration_seconds()) continue;
-    const std::int64_t bounded = std::max<std::int64_t>(0, used.toleration_seconds());
-    seconds = std::min(seconds.value_or(bounded), bounded);
+    keep_earliest(seconds, std::max<std::int64_t>(0, used.toleration_seconds()));
   }
   if (!seconds) return std::nullopt;
   return clamped_seconds(*seconds);

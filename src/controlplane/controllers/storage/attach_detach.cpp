@@ -103,8 +103,7 @@ class AttachDetachController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const Result<void> done = co_await sync_node(std::move(key), &outcome);
-    if (!done) outcome.retry = done.error();
+    retry_if_failed(co_await sync_node(std::move(key), &outcome), &outcome);
     co_return outcome;
   }
 
@@ -150,7 +149,7 @@ class AttachDetachController final : public LoopController {
       if (left <= Duration{}) {
         out.push_back(a);
       } else {
-        outcome->requeue_after = std::min(outcome->requeue_after.value_or(left), left);
+        keep_earliest(outcome->requeue_after, left);
       }
     }
     return out;
@@ -181,10 +180,8 @@ class AttachDetachController final : public LoopController {
     const auto volume = attachable(*volumes_.get("", a.spec().source().persistent_volume_name()));
     const auto created = time_of(a.metadata().creation_timestamp());
     if (!volume || !created) return;
-    if (const Duration left = *created + kAttachTimeout - now(); left > Duration{}) {
-      outcome->requeue_after = std::min(outcome->requeue_after.value_or(left), left);
-      return;
-    }
+    if (const Duration left = *created + kAttachTimeout - now(); left > Duration{})
+      return keep_earliest(outcome->requeue_after, left);
     report_attach_failure(
         *volume, a.spec().node_name(),
         fmt::format("timed out waiting for external-attacher of {} CSI driver to attach volume {}",
@@ -280,8 +277,7 @@ class AttachDetachController final : public LoopController {
     const auto written =
         co_await nodes_.uncached().patch(key, api::PatchType::merge, std::move(patch), "status");
     if (written) outcome->wrote(nodes_.untyped(), *written->object());
-    if (!written && written.error().code != Code::not_found) co_return written.error();
-    co_return Result<void>();
+    co_return ignore_error(Code::not_found, written);
   }
 
   struct UnmountWait {
