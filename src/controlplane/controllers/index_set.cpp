@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "objects.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
@@ -10,8 +9,7 @@ namespace skiff::controllers {
 IndexSet IndexSet::parse(std::string_view text, std::int64_t end) {
   std::vector<std::pair<std::int64_t, std::int64_t>> parts;
   while (!text.empty()) {
-    const std::string_view part = text.substr(0, text.find(','));
-    text.remove_prefix(std::min(text.size(), part.size() + 1));
+    const std::string_view part = next_token(text, ',');
     const std::size_t dash = part.find('-');
     const auto first = parse_integer(part.substr(0, dash));
     const auto last = dash == std::string_view::npos ? first : parse_integer(part.substr(dash + 1));
@@ -56,9 +54,8 @@ void IndexSet::erase(std::int64_t index) {
   }
 }
 
-bool IndexSet::contains(std::int64_t index) const {
-  const auto at = std::ranges::lower_bound(intervals_, index, {}, &Interval::last);
-  return at != intervals_.end() && at->first <= index;
+, &Interval::last);
+return at != intervals_.end() && at->first <= index;
 }
 
 std::int64_t IndexSet::size() const {

@@ -25,9 +25,7 @@ Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
 
 Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes) {
   const auto results = co_await write_in_batches(client, std::move(writes));
-  for (const auto& result : results) {
-    if (!result && result.error().code != Code::not_found) co_return result.error();
-  }
+  for (const auto& result : results) SKIFF_CO_CHECK(ignore_error(Code::not_found, result));
   co_return Result<void>();
 }
 

@@ -103,11 +103,6 @@ std::vector<NamedType> types_of(ValidatingAdmissionPolicy policy, const FindType
   return out;
 }
 
-Result<TypePtr> type_of_expression(std::string_view text, const Variables& variables) {
-  SKIFF_TRY(api::cel::Checked checked, api::cel::check(text, variables));
-  return std::move(checked.type);
-}
-
 // Returns the CEL variables of a policy that matches `type`.
 Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, const FindType& find,
                         Budget& bytes) {
@@ -133,8 +128,8 @@ Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, c
   for (const auto variable : policy.spec().variables()) {
     const auto& text = variable.expression();
     if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
-    const auto checked = type_of_expression(text, out);
-    fields.insert_or_assign(variable.name(), checked ? *checked : plain_type(Type::Kind::dyn));
+    const auto checked = api::cel::check(text, out);
+    fields.insert_or_assign(variable.name(), checked ? checked->type : plain_type(Type::Kind::dyn));
     out.insert_or_assign("variables", object_type("kubernetes.variables", fields));
   }
   return out;
@@ -158,7 +153,7 @@ Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindT
       std::string warning;
       for (const auto& [subject, variables] : subjects) {
         if (text.empty() || !bytes.spend(text.size())) break;
-        const auto checked = type_of_expression(text, variables);
+        const auto checked = api::cel::check(text, variables);
         if (checked) continue;
         if (!warning.empty()) warning += "\n";
         warning += subject + ": " + checked.error().message + "\n";

@@ -93,9 +93,7 @@ void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
 
 // Tallies that include `group_resource` are counted again.
 void ResourceQuotaController::close_source(const GroupResource& group_resource) {
-  if (own_sources_.erase(group_resource) > 0) {
-    sources_.erase(group_resource);
-  }
+  if (own_sources_.erase(group_resource) > 0) sources_.erase(group_resource);
   std::erase_if(tallies_, [&](const auto& entry) {
     if (!entry.second.group_resources().contains(group_resource)) return false;
     enqueue(entry.first);

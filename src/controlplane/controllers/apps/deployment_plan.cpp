@@ -66,6 +66,31 @@ std::int64_t proportion(const Rollout& r, const ReplicaSetInfo& set, std::int64_
   return to_add > 0 ? std::min(fraction, allowed) : std::max(fraction, allowed);
 }
 
+// The annotations that are not copied from a Deployment to its ReplicaSet.
+bool skips_copying(std::string_view name) {
+  static constexpr std::string_view kSkipped[] = {
+      "kubectl.kubernetes.io/last-applied-configuration",
+      kRevision,
+      kRevisionHistory,
+      kDesiredReplicas,
+      kMaxReplicas,
+      kRollbackTo,
+  };
+  return std::ranges::find(kSkipped, name) != std::end(kSkipped);
+}
+
+// Appends to the comma-separated history, dropping the oldest entries beyond its length limit.
+std::string extend_history(std::string history, const std::string& revision) {
+  if (history.empty()) return revision;
+  history += "," + revision;
+  while (history.size() > kMaxHistoryLength) {
+    const auto comma = history.find(',');
+    if (comma == std::string::npos) break;
+    history.erase(0, comma + 1);
+  }
+  return history;
+}
+
 }  // namespace
 
 ReplicaSetInfo::ReplicaSetInfo(ReplicaSetPtr rs) : object(std::move(rs)) {
@@ -231,35 +256,6 @@ std::vector<Scale> plan_recreate_down(const Rollout& r) {
 std::int64_t replica_set_revision(appsv1::ReplicaSet set) {
   return parse_integer(set.annotations()[kRevision]).value_or(0);
 }
-
-namespace {
-
-// The annotations that are not copied from a Deployment to its ReplicaSet.
-bool skips_copying(std::string_view name) {
-  static constexpr std::string_view kSkipped[] = {
-      "kubectl.kubernetes.io/last-applied-configuration",
-      kRevision,
-      kRevisionHistory,
-      kDesiredReplicas,
-      kMaxReplicas,
-      kRollbackTo,
-  };
-  return std::ranges::find(kSkipped, name) != std::end(kSkipped);
-}
-
-// Appends to the comma-separated history, dropping the oldest entries beyond its length limit.
-std::string extend_history(std::string history, const std::string& revision) {
-  if (history.empty()) return revision;
-  history += "," + revision;
-  while (history.size() > kMaxHistoryLength) {
-    const auto comma = history.find(',');
-    if (comma == std::string::npos) break;
-    history.erase(0, comma + 1);
-  }
-  return history;
-}
-
-}  // namespace
 
 Document<api::MapView<std::string>> new_set_annotations(const Rollout& r,
                                                         api::MapView<std::string> current,

@@ -39,7 +39,13 @@ class StatefulSetController final : public LoopController {
   void claim_changed(corev1::PersistentVolumeClaim claim);
   std::shared_ptr<StatefulTally> new_tally(Ptr<appsv1::StatefulSet> set,
                                            api::LabelSelector selector,
-                                           std::vector<PodPtr> pods) const;
+                                           std::vector<PodPtr> pods) const {
+    FindClaim find_claim = [this, ns = set->ns()](const std::string& name) {
+      return claims_.get(ns, name);
+    };
+    return std::make_shared<StatefulTally>(std::move(set), std::move(selector), std::move(pods),
+                                           std::move(find_claim));
+  }
   // These record errors in `outcome`. write_claims() removes from the plan what must wait.
   Task<void> write_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan, Outcome* outcome);
   Task<void> write_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
@@ -66,16 +72,6 @@ void StatefulSetController::claim_changed(corev1::PersistentVolumeClaim claim) {
       tally->record(pod, pods_.resource().get(key.ns, pod));
     if (const Ptr<appsv1::StatefulSet> set = sets_.get(key)) pods_.enqueue_batched(*set);
   }
-}
-
-std::shared_ptr<StatefulTally> StatefulSetController::new_tally(Ptr<appsv1::StatefulSet> set,
-                                                                api::LabelSelector selector,
-                                                                std::vector<PodPtr> pods) const {
-  FindClaim find_claim = [this, ns = set->ns()](const std::string& name) {
-    return claims_.get(ns, name);
-  };
-  return std::make_shared<StatefulTally>(std::move(set), std::move(selector), std::move(pods),
-                                         std::move(find_claim));
 }
 
 StatefulSetSnapshot make_snapshot(const Ptr<appsv1::StatefulSet>& set, const History& history) {

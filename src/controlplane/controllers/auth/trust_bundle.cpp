@@ -28,8 +28,7 @@ class TrustBundlePublisher final : public LoopController {
     Outcome outcome;
     const auto existing = bundles_.get(key_);
     if (existing->spec().trust_bundle() != ca_pem_) {
-      Document<ClusterTrustBundle> bundle;
-      if (existing) bundle = Document(*existing);
+      Document bundle = copy_or_new(existing);
       bundle.edit().metadata().set_name(key_.name);
       bundle.edit().spec().set_signer_name(kServingSigner).set_trust_bundle(ca_pem_);
       SKIFF_CO_CHECK(

@@ -1,7 +1,5 @@
 #include "autoscaling/hpa_metrics.hpp"
 
-#include <limits>
-
 #include "objects.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
@@ -130,8 +128,8 @@ Task<Result<std::int64_t>> MetricsClient::external(std::string ns,
   std::int64_t sum = 0;
   for (const auto item : MetricValueList(values).items()) {
     const std::int64_t value = parse_milli(item.value()).value_or(0);
-    const bool overflows = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
-    sum = overflows ? std::numeric_limits<std::int64_t>::max() : sum + value;
+    const bool overflows = value > 0 && sum > INT64_MAX - value;
+    sum = overflows ? INT64_MAX : sum + value;
   }
   co_return sum;
 }

@@ -93,7 +93,7 @@ WallTime finished_at(corev1::Pod pod) {
   if (const auto deleted = time_of(meta.deletion_timestamp())) {
     return *deleted - clamped_seconds(meta.deletion_grace_period_seconds());
   }
-  return time_of(meta.creation_timestamp()).value_or(WallTime{});
+  return created_at(pod);
 }
 
 Duration failure_backoff(std::int64_t failures) {

@@ -414,11 +414,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
       continue;
     }
     graph_.mark_verified(uid, *resource, owner_location(object->ns(), reference));
-    if (GraphNode::from(*resource, *owner).foreground) {
-      owners.waiting.push_back(uid);
-    } else {
-      owners.solid.push_back(uid);
-    }
+    (GraphNode::from(*resource, *owner).foreground ? owners.waiting : owners.solid).push_back(uid);
   }
   co_return owners;
 }

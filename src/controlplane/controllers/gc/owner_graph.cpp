@@ -101,16 +101,18 @@ void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, 
   recheck_owner(owner, out);
 }
 
-GcCandidates OwnerGraph::put(GraphNode node) {
-  if (!node.needed()) {
-    if (find(node.uid) == nullptr) return {};
-    // Remove only this graph node; dependents keep their references to it.
-    GcCandidates out;
-    const GraphNode old = std::move(nodes_.extract(node.uid).mapped());
-    --counts_[old.resource];
-    for (const OwnerEdge& owner : old.owners) unlink(old.uid, owner.uid, out);
-    return out;
+// Removes only the graph node; dependents keep their references to it.
+GcCandidates OwnerGraph::remove_node(const std::string& uid) {
+  GcCandidates out;
+  if (auto node = nodes_.extract(uid)) {
+    --counts_[node.mapped().resource];
+    for (const OwnerEdge& owner : node.mapped().owners) unlink(uid, owner.uid, out);
   }
+  return out;
+}
+
+GcCandidates OwnerGraph::put(GraphNode node) {
+  if (!node.needed()) return remove_node(node.uid);
   GcCandidates out;
   const std::string uid = node.uid;
   const auto [it, added] = nodes_.try_emplace(uid);
@@ -143,11 +145,7 @@ GcCandidates OwnerGraph::put(GraphNode node) {
 }
 
 GcCandidates OwnerGraph::erase(const std::string& uid) {
-  GcCandidates out;
-  if (auto node = nodes_.extract(uid)) {
-    --counts_[node.mapped().resource];
-    for (const OwnerEdge& owner : node.mapped().owners) unlink(uid, owner.uid, out);
-  }
+  GcCandidates out = remove_node(uid);
   const auto entry = owners_.find(uid);
   if (entry == owners_.end()) return out;
   entry->second.verified_resource.reset();

@@ -81,6 +81,7 @@ class OwnerGraph {
     std::uint32_t verified_location = 0;
     bool deleted = false;
   };
+  GcCandidates remove_node(const std::string& uid);
   void link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out);
   void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);
   void recheck_owner(const std::string& owner, GcCandidates& out) const;

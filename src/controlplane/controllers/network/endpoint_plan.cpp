@@ -105,9 +105,7 @@ class EndpointPlanner {
       by_identity.insert_or_assign(identity(*endpoint), *endpoint);
       examined_.add();
     }
-    for (Draft& draft : drafts) {
-      examined_.add(refresh_endpoints(draft, by_identity));
-    }
+    for (Draft& draft : drafts) examined_.add(refresh_endpoints(draft, by_identity));
     EndpointRefs left;
     for (const auto& [id, endpoint] : by_identity) left.push_back(endpoint);
     place(drafts, left);

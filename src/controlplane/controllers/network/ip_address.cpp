@@ -41,8 +41,7 @@ class IpAddressController final : public LoopController {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_ip_address_controller(Context context,
-                                                       const Options& /*options*/) {
+std::unique_ptr<Controller> make_ip_address_controller(Context context, const Options&) {
   return std::make_unique<IpAddressController>(context);
 }
 
