@@ -1,5 +1,5 @@
-#include "etcd_membership.hpp"
-
+// High availability with an external etcd: how a new server obtains the cluster's keys, the member
+// list, and the leader's duties.
 #include <algorithm>
 
 #include "raft_membership.hpp"
@@ -17,10 +17,58 @@ namespace {
 
 std::string abbreviate(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
 
-}  // namespace
+class EtcdMembership final : public ClusterMembership {
+ public:
+  EtcdMembership(Env env, daemon::NodeOptions node, Options options)
+      : env_(env), node_(std::move(node)), options_(std::move(options)), tasks_(env.executor) {}
 
-EtcdMembership::EtcdMembership(Env env, daemon::NodeOptions node, Options options)
-    : env_(env), node_(std::move(node)), options_(std::move(options)), tasks_(env.executor) {}
+  // Call before creating certificates. A data directory without keys gets them from --server.
+  // Without that flag, new keys may be generated only if etcd holds no cluster.
+  Task<Result<void>> prepare() override;
+  // Before the store is opened: reads the files that the flags name. Blocking.
+  Result<http::Handler*> connect(const Identity& identity) override;
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Encryptor> encryptor) override {
+    etcd::EtcdOptions settings = options_.etcd;
+    settings.encryptor = std::move(encryptor);
+    return etcd::open_etcd_log(env_, std::move(settings));
+  }
+  Result<void> set_identity(const Identity& identity) override {
+    return peers_->set_tls(peer_tls(identity));
+  }
+  etcd::Election* election() override { return election_.get(); }
+
+  // While leader, keeps the endpoints of default/kubernetes set to the ready servers.
+  void start(TaskGroup& /*group*/, std::function<void()> /*removed*/) override {
+    if (tasks_.size() > 0) return;  // a restart of the caller's group does not affect this one
+    tasks_.spawn("etcd: endpoints", retry_on_exception(env_, "membership", "endpoints",
+                                                       [this] { return reconcile_endpoints(); }));
+  }
+  Task<void> leave_election() override {
+    co_await tasks_.cancel_and_join();
+    if (election_) co_await election_->close();
+  }
+  Task<void> stop() override { return leave_election(); }  // if the startup has failed before that
+
+  // Fails with already_exists if a live server has that name.
+  Task<Result<void>> admit(ServerRecord record) override;
+  Task<Result<void>> remove(std::string /*name*/) override {
+    co_return Error{Code::conflict,
+                    "a server that uses etcd can be removed only after it has stopped"};
+  }
+  Task<ClusterStatus> report() override;  // queries etcd
+  bool shared() const override { return true; }
+
+ private:
+  Task<void> reconcile_endpoints();
+
+  Env env_;
+  daemon::NodeOptions node_;
+  Options options_;
+  std::unique_ptr<etcd::Election> election_;
+  std::unique_ptr<http::Client> peers_;  // for readiness probes
+  TaskGroup tasks_;
+};
 
 Task<Result<void>> EtcdMembership::prepare() {
   const std::string& directory = node_.data_dir;
@@ -74,28 +122,6 @@ Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
   return nullptr;
 }
 
-Result<void> EtcdMembership::set_identity(const Identity& identity) {
-  return peers_->set_tls(peer_tls(identity));
-}
-
-Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
-    std::shared_ptr<const store::Encryptor> encryptor) {
-  etcd::EtcdOptions settings = options_.etcd;
-  settings.encryptor = std::move(encryptor);
-  return etcd::open_etcd_log(env_, std::move(settings));
-}
-
-void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
-  if (tasks_.size() > 0) return;  // a restart of the caller's group does not affect this one
-  tasks_.spawn("etcd: endpoints", retry_on_exception(env_, "membership", "endpoints",
-                                                     [this] { return reconcile_endpoints(); }));
-}
-
-Task<void> EtcdMembership::leave_election() {
-  co_await tasks_.cancel_and_join();
-  if (election_) co_await election_->close();
-}
-
 Task<void> EtcdMembership::reconcile_endpoints() {
   for (;;) {
     while (!election_->is_leader()) co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
@@ -133,11 +159,6 @@ Task<Result<void>> EtcdMembership::admit(ServerRecord record) {
   co_return Result<void>();
 }
 
-Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
-  co_return Error{Code::conflict,
-                  "a server that uses etcd can be removed only after it has stopped"};
-}
-
 Task<ClusterStatus> EtcdMembership::report() {
   const auto all = co_await election_->candidates();
   const store::Store& store = registry_->store();
@@ -168,6 +189,13 @@ Task<ClusterStatus> EtcdMembership::report() {
       out.absent_servers.push_back(name);
   }
   co_return out;
+}
+
+}  // namespace
+
+std::unique_ptr<ClusterMembership> make_etcd_membership(Env env, const daemon::NodeOptions& node,
+                                                        const Options& options) {
+  return std::make_unique<EtcdMembership>(env, node, options);
 }
 
 }  // namespace skiff::membership

@@ -1,8 +1,5 @@
 #include "skiff/program/membership/membership.hpp"
 
-#include <unistd.h>
-
-#include "etcd_membership.hpp"
 #include "raft_membership.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -82,7 +79,7 @@ Task<void> ClusterMembership::stop() { co_return; }
 
 std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
                                                    const Options& options) {
-  if (options.uses_etcd()) return std::make_unique<EtcdMembership>(env, node, options);
+  if (options.uses_etcd()) return make_etcd_membership(env, node, options);
   if (RaftMembership::is_selected(node, options))
     return std::make_unique<RaftMembership>(env, node, options);
   return std::make_unique<SingleServer>(env, node, options);
@@ -93,8 +90,7 @@ Result<void> check_state_is_present(const daemon::NodeOptions& node) {
   const std::string datastore = daemon::NodeRecord::read(directory).datastore;
   std::vector<const char*> required;
   // Both files are written only after a database was created.
-  const bool had_database =
-      !datastore.empty() || ::access((directory + "/state.db-mark").c_str(), F_OK) == 0;
+  const bool had_database = !datastore.empty() || path_exists(directory + "/state.db-mark");
   // A member of a Raft cluster may get its database back from the others.
   if (had_database && datastore != "raft") required.push_back("/state.db");
   if (!datastore.empty()) {
@@ -110,7 +106,7 @@ Result<void> check_state_is_present(const daemon::NodeOptions& node) {
 
 Error with_recovery_advice(Error error, const daemon::NodeOptions& node) {
   const std::string& data_dir = node.data_dir;
-  const bool member = ::access((data_dir + "/server.json").c_str(), F_OK) == 0 ||
+  const bool member = path_exists(data_dir + "/server.json") ||
                       daemon::NodeRecord::read(data_dir).datastore == "raft";
   if (member) {
     error.message += "; if another server is intact, run skiff server remove " + node.node_name +

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "replaced_members.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -50,6 +49,46 @@ Error with_retry_cause(Error error) {
   details->causes.push_back({kMembershipChangeInProgress, error.message, ""});
   error.details = std::move(details);
   return error;
+}
+
+Task<bool> serves_another_cluster(Env env, std::string address, std::string cluster) {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  http::Client client(env, std::move(options));
+  const auto response =
+      co_await client.request({.url = fmt::format("{}/skiff/v1/ca?memberOf={}", address, cluster),
+                               .timeout = 2s,
+                               .max_body = 1U << 20U});
+  if (!response) co_return false;
+  const auto info = api::parse_record<joining::ServerInfo>(response->body);
+  co_return info && !info->cluster.empty() && info->cluster != cluster;
+}
+
+// A first server that has lost its data directory creates a new cluster, and cannot know that.
+// Asks the members that are out of contact for their cluster, and keeps in `addresses` those that
+// name another than `cluster`, a permanent ID. The request tells them of the conflict too. The two
+// sides share no CA, so neither can verify the other. Runs until cancelled.
+Task<void> find_replaced_members(Env env, raft::RaftLog* log, std::string cluster,
+                                 std::vector<std::string>* addresses) {
+  constexpr Duration kPeriod = 3s;
+  for (;;) {
+    const raft::RaftStatus status = log->status();
+    // Followers have no contact with each other.
+    const bool follows = status.leader != 0 && status.leader != status.id;
+    std::vector<std::string> found;
+    for (const raft::PeerStatus& member : status.servers) {
+      if (follows || member.self || member.last_contact.value_or(kPeriod) < kPeriod) continue;
+      const std::string& address = member.server.address;
+      if (!co_await serves_another_cluster(env, address, cluster)) continue;
+      found.push_back(address);
+      if (std::ranges::count(*addresses, address) > 0) continue;
+      log::error("membership", "another cluster answers at a member's address",
+                 {{"address", address}});
+    }
+    *addresses = std::move(found);
+    if (status.servers.size() == 1) co_await log->status_changed();
+    co_await env.clock->sleep_for(kPeriod);
+  }
 }
 
 }  // namespace
@@ -105,7 +144,6 @@ std::vector<ServerRecord> server_records(const store::Store& store) {
 
 RaftMembership::RaftMembership(Env env, daemon::NodeOptions node, Options options)
     : env_(env), node_(std::move(node)), options_(std::move(options)) {}
-RaftMembership::~RaftMembership() = default;
 
 bool RaftMembership::is_selected(const daemon::NodeOptions& node, const Options& options) {
   return options.cluster_init || options.cluster_reset || !options.join.server.empty() ||

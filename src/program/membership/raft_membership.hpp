@@ -7,11 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "skiff/api/value.hpp"
-#include "skiff/controlplane/registry/registry.hpp"
-#include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/membership.hpp"
-#include "skiff/program/membership/options.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/raft/raft.hpp"
 
@@ -38,7 +34,6 @@ std::vector<ServerRecord> server_records(const store::Store& store);
 class RaftMembership final : public ClusterMembership {
  public:
   RaftMembership(Env env, daemon::NodeOptions node, Options options);
-  ~RaftMembership() override;
 
   // Whether `options` or the data directory select Raft.
   static bool is_selected(const daemon::NodeOptions& node, const Options& options);
@@ -101,6 +96,10 @@ class RaftMembership final : public ClusterMembership {
   std::unique_ptr<raft::Entries> entries_;
   raft::RaftLog* log_ = nullptr;  // owned by the store
 };
+
+// The implementation for an external etcd.
+std::unique_ptr<ClusterMembership> make_etcd_membership(Env env, const daemon::NodeOptions& node,
+                                                        const Options& options);
 
 inline bool path_exists(const std::string& path) {
   std::error_code ec;
