@@ -369,10 +369,8 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   }
   registry::WriteContext context;
   context.force = true;
-  registry::User user;
-  user.name = kManager;
-  user.groups = {"system:masters", "system:authenticated"};
-  context.user = std::make_shared<const registry::User>(std::move(user));
+  context.user = std::make_shared<const registry::User>(
+      registry::User{.name = kManager, .groups = {"system:masters", "system:authenticated"}});
   context.manager = kManager;
   context.field_validation = registry::FieldValidation::warn;
   context.warnings = warnings;
@@ -414,12 +412,8 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
   client::DeleteOptions options;
   options.propagation_policy = "Background";
   options.uid = present->uid();
-  const client::Ref at{std::string(resource->group),
-                       std::string(resource->version),
-                       std::string(resource->plural),
-                       object.ns,
-                       object.name,
-                       ""};
+  const client::Ref at{std::string(resource->group), std::string(resource->version),
+                       std::string(resource->plural), object.ns, object.name};
   SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await client_.remove(at, options)));
   log::info("manifests", "deleted object that was removed from its manifest",
             {{"object", object.to_string()}});
@@ -507,19 +501,15 @@ Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Ou
   const bool same_spec = before->spec() == next->spec();
   if (same_spec && before->status() == next->status()) co_return Result<void>();
   const bool changed = !same_spec || last.status() != applied || last.message() != outcome.message;
-  const client::Ref at = !before ? kAddons : kAddons.at(kNamespace, file->name);
-  Result<ObjectPtr> written = Error{};
-  if (!before) {
-    written = co_await client_.create(at, std::move(next).release());
-  } else {
-    written = co_await client_.update(at, std::move(next).release());
-  }
-  if (!written) co_return written.error();
-  addons_.insert_or_assign(file->name, api::Ptr<Addon>(*written));
+  auto write = before
+                   ? client_.update(kAddons.at(kNamespace, file->name), std::move(next).release())
+                   : client_.create(kAddons, std::move(next).release());
+  SKIFF_CO_TRY(const ObjectPtr written, co_await std::move(write));
+  addons_.insert_or_assign(file->name, api::Ptr<Addon>(written));
   if (!changed) co_return Result<void>();
   const std::string what = ok ? "Applied manifest at " : "Manifest at ";
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
-  events_.event(**written, ok ? "Normal" : "Warning", reason, what + file->path + detail);
+  events_.event(*written, ok ? "Normal" : "Warning", reason, what + file->path + detail);
   log::write(
       ok ? log::Level::info : log::Level::warn, "manifests",
       ok ? "manifest applied" : "failed to apply manifest",

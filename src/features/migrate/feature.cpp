@@ -34,8 +34,8 @@ void print_sections(const std::vector<Plan::Section>& sections) {
 }
 
 void print_report(const Plan& plan) {
-  if (plan.has_cluster()) print_out("Objects to import: {}\n", plan.objects.size());
   if (plan.has_cluster()) {
+    print_out("Objects to import: {}\n", plan.objects.size());
     print_out("Kubernetes version: {} in k3s, {} in skiff\n",
               plan.k3s_release ? plan.k3s_release->text() : "unknown", api::release().text());
   }

@@ -107,14 +107,6 @@ class Destination {
   bool unfinished_ = false;
 };
 
-Result<void> stage_files(const K3sDirectory& k3s, const Plan& plan, const std::string& stage) {
-  SKIFF_CHECK(copy_files(k3s, plan, stage));
-  for (const auto& [name, content] : plan.keys) {
-    SKIFF_CHECK(files::write_private(stage + "/pki/" + name, content));
-  }
-  return {};
-}
-
 Task<Result<void>> stage_database(Env env, Plan* plan, std::string stage) {
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, {.data_dir = stage}));
   store::SqliteOptions sqlite;
@@ -166,7 +158,10 @@ Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan 
   SKIFF_CO_CHECK(stage.make());
   // Only now is the space of an interrupted import free again.
   SKIFF_CO_CHECK(check_space(k3s, plan, request.data_dir));
-  SKIFF_CO_CHECK(stage_files(k3s, plan, stage.path()));
+  SKIFF_CO_CHECK(copy_files(k3s, plan, stage.path()));
+  for (const auto& [name, content] : plan.keys) {
+    SKIFF_CO_CHECK(files::write_private(stage.path() + "/pki/" + name, content));
+  }
   const daemon::NodeRecord record{plan.node_name, plan.has_cluster() ? "sqlite" : ""};
   if (plan.has_cluster()) {
     SKIFF_CO_CHECK(co_await stage_database(env, &plan, stage.path()));

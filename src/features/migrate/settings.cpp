@@ -126,13 +126,9 @@ bool runs_k3s_server(api::corev1::Node node) {
   return arguments && (*arguments)[std::size_t{0}].as_string() == "server";
 }
 
-std::string last_value(const K3sFlags& flags, const std::string& name) {
-  const auto [first, end] = flags.equal_range(name);
-  return first == end ? "" : std::prev(end)->second;
-}
-
 std::string data_dir_of(const K3sFlags& flags) {
-  std::string directory = last_value(flags, "data-dir");
+  const auto [first, end] = flags.equal_range("data-dir");  // the last one counts
+  std::string directory = first == end ? "" : std::prev(end)->second;
   if (directory.empty()) directory = kK3sDataDir;
   return std::filesystem::path(directory + "/").lexically_normal();
 }

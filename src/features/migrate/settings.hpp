@@ -16,8 +16,6 @@ using K3sFlags = std::multimap<std::string, std::string>;
 // Leaves out labels that the Node no longer has, which the kubelet would set again.
 K3sFlags k3s_flags_of(api::corev1::Node node);
 bool runs_k3s_server(api::corev1::Node node);
-// The value that counts if the flag was given several times; "" if it was not given.
-std::string last_value(const K3sFlags& flags, const std::string& name);
 // Ends with a slash.
 std::string data_dir_of(const K3sFlags& flags);
 

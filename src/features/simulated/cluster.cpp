@@ -11,12 +11,7 @@ constexpr Duration kKindTimeout = 10s;
 constexpr const char* kApplyFieldManager = "apply";
 
 client::Ref ref_of(const api::Resource& resource) {
-  return {std::string(resource.group),
-          std::string(resource.version),
-          std::string(resource.plural),
-          "",
-          "",
-          ""};
+  return {std::string(resource.group), std::string(resource.version), std::string(resource.plural)};
 }
 
 }  // namespace
@@ -82,8 +77,7 @@ struct Cluster::State {
     store::StoreOptions store_options;
     auto opened = co_await store::Store::open(env, store::make_memory_log(), store_options);
     store = std::move(opened.value());
-    registry::Options registry_options;
-    registry = std::make_unique<registry::Registry>(env, *store, registry_options);
+    registry = std::make_unique<registry::Registry>(env, *store, registry::Options());
     const Result<void> started = co_await registry->start(api_tasks);
     SKIFF_ENSURE(started.has_value(), "failed to start the in-memory API server");
     client = std::make_unique<registry::DirectClient>(*registry, registry::master_user("skiff"));

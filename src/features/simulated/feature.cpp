@@ -135,9 +135,8 @@ class SimulatedFeature final : public Feature {
   Result<Options> load_options() const {
     if (rules_file_.empty()) return Options{nodes_, {}};
     SKIFF_TRY(const auto document, annotate(cmdutil::read_yaml_file(rules_file_), "--sim-pods"));
-    auto rules = parse_rules(document);
-    if (!rules) return annotate(rules.error(), "--sim-pods " + rules_file_);
-    return Options{nodes_, std::move(*rules)};
+    SKIFF_TRY(auto rules, annotate(parse_rules(document), "--sim-pods " + rules_file_));
+    return Options{nodes_, std::move(rules)};
   }
 
   std::int64_t nodes_ = 0;

@@ -19,8 +19,7 @@ using corev1::Pod;
 using corev1::PodStatus;
 
 constexpr Duration kJobRunTime = 1s;
-constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
-constexpr Duration kMaxBackOff = 5min;
+constexpr Backoff kRestartBackoff(10s, 5min);  // as a kubelet's
 constexpr int kSigtermExitCode = 143;
 
 // A pseudo-random number that depends only on the arguments.
@@ -156,10 +155,6 @@ Document<PodStatus> exited_status(Pod pod, int code, const std::string& now) {
   return status;
 }
 
-Duration back_off(std::int64_t restarts) {
-  return Backoff(kInitialBackOff, kMaxBackOff).after(restarts + 1);
-}
-
 // Returns the time remaining in `span`, which started at `begin`.
 Duration time_left(Duration span, const std::string& begin, WallTime now) {
   const auto since = parse_clamped_time(begin);
@@ -209,8 +204,8 @@ std::optional<Step> next_step(Pod pod, const Rule& rule, const std::string& addr
   const auto container = first_container(pod);
   if (!container.state().has_running()) {
     const std::int64_t restarts = container.restart_count();
-    const Duration after =
-        time_left(back_off(restarts), container.last_state().terminated().finished_at(), now);
+    const Duration after = time_left(kRestartBackoff.after(restarts + 1),
+                                     container.last_state().terminated().finished_at(), now);
     return Step{after, false, running_status(pod, address, restarts + 1, time_after(now, after))};
   }
   // A readiness gate has changed.

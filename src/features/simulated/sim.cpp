@@ -145,8 +145,7 @@ Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
     const Duration at = scenario.duration * i / kSamples;
     for (; next != scenario.events.end() && next->at <= at; ++next) {
       run_to(next->at);
-      const Result<void> done = apply_event(cluster, *next);
-      if (!done) return annotate(done.error(), next->text);
+      SKIFF_CHECK(annotate(apply_event(cluster, *next), next->text));
     }
     run_to(at);
     out.samples.push_back(take_sample(cluster, at));

@@ -65,14 +65,10 @@ Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std
   for (int i = 0; i < 2; ++i) {
     registry::Target target{resources[i], "default", "kubernetes", ""};
     const bool exists = registry->get(target).has_value();
-    Result<registry::Written> written = Error{};
-    if (exists) {
-      written = co_await registry->update(std::move(target), std::move(documents[i]), context);
-    } else {
-      target.name.clear();
-      written = co_await registry->create(std::move(target), std::move(documents[i]), context);
-    }
-    if (!written) co_return written.error();
+    if (!exists) target.name.clear();
+    auto write = exists ? registry->update(std::move(target), std::move(documents[i]), context)
+                        : registry->create(std::move(target), std::move(documents[i]), context);
+    SKIFF_CO_CHECK(co_await std::move(write));
   }
   co_return Result<void>();
 }

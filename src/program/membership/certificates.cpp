@@ -74,9 +74,7 @@ LeafOptions client_leaf(std::string name, std::vector<std::string> organizations
 
 // A server that listens on one address needs that address in its certificate.
 void add_bind_address(const daemon::NodeOptions& node, LeafOptions& leaf) {
-  if (node.binds_one_address()) {
-    leaf.ip_addresses.push_back(node.bind_address.to_string());
-  }
+  if (node.binds_one_address()) leaf.ip_addresses.push_back(node.bind_address.to_string());
 }
 
 LeafOptions server_leaf(const daemon::NodeOptions& node, const CertificateOptions& options) {
@@ -108,8 +106,7 @@ LeafOptions server_leaf(const daemon::NodeOptions& node, const CertificateOption
 Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
   Result<std::string> stored = files::read(path);
   if (stored) {
-    if (const auto key = pki::PrivateKey::from_pem(*stored); !key)
-      return annotate(key.error(), path);
+    SKIFF_CHECK(annotate(pki::PrivateKey::from_pem(*stored), path));
     return stored;
   }
   if (stored.error().code != Code::not_found) return stored.error();

@@ -52,8 +52,8 @@ Result<void> save_keys(const std::string& data_dir, const JoinResponse& response
   if (!joining::find_certificate(trusted, token.cluster_id)) {
     return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
   }
-  const std::string account_key = response.service_account_key;
-  SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
+  const std::string& account_key = response.service_account_key;
+  SKIFF_CHECK(pki::PrivateKey::from_pem(account_key));
   const std::string& root_keys = response.encryption_keys;
   if (!root_keys.empty() && encryption.source() == Encryption::Source::generated) {
     SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));

@@ -128,8 +128,7 @@ Result<bool> is_new_cluster(const store::Store& store) {
 }
 
 Result<void> apply_emulation(const api::Emulation& target) {
-  const Result<void> selected = api::emulate(target);
-  return selected ? selected : annotate(selected.error(), "--feature-gates");
+  return annotate(api::emulate(target), "--feature-gates");
 }
 
 Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server,
@@ -220,9 +219,7 @@ Task<Result<void>> select_release(Env env, store::Store* store, std::string serv
   if (options.release) {
     SKIFF_CO_CHECK(apply_emulation(target));  // a wrong gate must not leave the cluster moved
     SKIFF_CO_TRY(const bool stays, needs_no_move(*store, server_name, target.release));
-    if (!stays) {
-      SKIFF_CO_CHECK(co_await move_cluster(env, store, server_name, target));
-    }
+    if (!stays) SKIFF_CO_CHECK(co_await move_cluster(env, store, server_name, target));
   }
   co_return apply_emulation(target);
 }

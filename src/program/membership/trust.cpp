@@ -23,9 +23,8 @@ Result<std::string> read_optional_file(const std::string& path) {
 Result<std::vector<pki::Certificate>> read_authorities(const std::string& path) {
   SKIFF_TRY(const std::string text, read_optional_file(path));
   if (trim(text).empty()) return std::vector<pki::Certificate>();
-  auto all = pki::Certificate::all_from_pem(text);
-  if (!all) return annotate(all.error(), path);
-  for (const pki::Certificate& certificate : *all) {
+  SKIFF_TRY(auto all, annotate(pki::Certificate::all_from_pem(text), path));
+  for (const pki::Certificate& certificate : all) {
     if (certificate.is_authority()) continue;
     return Error{Code::invalid,
                  path + ": \"" + certificate.subject().common_name + "\" is not a CA certificate"};
@@ -55,9 +54,8 @@ Result<Trust> load_trust(const std::string& pki_directory) {
   for (const pki::Certificate& link : cross) add_to_bundle(out.cross_certificates_pem, link);
   SKIFF_TRY(const std::string keys_pem, read_optional_file(prefix + kAccountTrustFile));
   if (trim(keys_pem).empty()) return out;
-  auto keys = pki::PublicKey::all_from_pem(keys_pem);
-  if (!keys) return annotate(keys.error(), prefix + kAccountTrustFile);
-  out.service_account_keys = std::move(*keys);
+  SKIFF_TRY(out.service_account_keys,
+            annotate(pki::PublicKey::all_from_pem(keys_pem), prefix + kAccountTrustFile));
   return out;
 }
 

@@ -10,6 +10,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/joining/tunnel_client.hpp"
 
 namespace skiff::membership {
@@ -87,8 +88,7 @@ TunnelServer::~TunnelServer() = default;
 std::string TunnelServer::node_of(const http::Request& request) const {
   const auto& certificate = request.connection->client_certificate;
   if (!certificate || certificate->not_after < env_.clock->wall()) return "";
-  const auto& groups = certificate->organizations;
-  const bool member = std::find(groups.begin(), groups.end(), "system:nodes") != groups.end();
+  const bool member = contains(certificate->organizations, "system:nodes");
   const std::string& name = certificate->common_name;
   return member && name.starts_with(kUserPrefix) ? name.substr(kUserPrefix.size()) : "";
 }

@@ -240,8 +240,7 @@ Result<void> add_token_file(const std::string& path, std::vector<apiserver::Stat
   const std::string flag = "--token-auth-file " + path;
   SKIFF_TRY(const auto text, annotate(files::read(path), flag));
   SKIFF_TRY(auto read, annotate(parse_token_file(text), flag));
-  tokens.insert(tokens.end(), std::make_move_iterator(read.begin()),
-                std::make_move_iterator(read.end()));
+  std::ranges::move(read, std::back_inserter(tokens));
   return {};
 }
 

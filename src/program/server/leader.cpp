@@ -51,10 +51,7 @@ Task<void> Leader::await_leadership() {
 }
 
 Task<void> Leader::await_leadership_loss() {
-  if (election_) {
-    co_await election_->lost();
-    co_return;
-  }
+  if (election_) co_return co_await election_->lost();
   store::Store& store = registry_.store();
   while (store.leader_role() == store::LeaderRole::leader) co_await store.leader_changed();
 }

@@ -21,9 +21,7 @@ Task<void> reject(http::Exchange* exchange, Result<void> cause) {
 void Mux::mount(std::string prefix, http::Handler* handler) {
   std::erase_if(mounts_, [&](const Mount& m) { return m.prefix == prefix; });
   mounts_.push_back({std::move(prefix), handler});
-  std::stable_sort(mounts_.begin(), mounts_.end(), [](const Mount& a, const Mount& b) {
-    return a.prefix.size() > b.prefix.size();
-  });
+  std::ranges::stable_sort(mounts_, std::greater(), [](const Mount& m) { return m.prefix.size(); });
 }
 
 // Not a coroutine, because its frame would stay allocated for the whole duration of a watch.
@@ -49,9 +47,8 @@ bool Mux::reads_body(const http::Request& header) {
 }
 
 http::Handler* Mux::handler_of(const http::Request& request) const {
-  const auto found = std::find_if(mounts_.begin(), mounts_.end(), [&](const Mount& m) {
-    return request.path.starts_with(m.prefix);
-  });
+  const auto found = std::ranges::find_if(
+      mounts_, [&](const Mount& m) { return request.path.starts_with(m.prefix); });
   return found == mounts_.end() ? nullptr : found->handler;
 }
 

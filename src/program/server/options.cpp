@@ -30,8 +30,7 @@ Result<gid_t> parse_group(std::string_view name) {
   if (const auto id = parse_integer<gid_t>(name)) return *id;
   const auto found = sys::run_program(
       sys::Program{.argv = {"/usr/bin/getent", "group", std::string(name)}, .timeout = 10s});
-  const Result<std::string> local = files::read("/etc/group");
-  const std::string entries = (found ? found->output : "") + (local ? *local : "");
+  const std::string entries = (found ? found->output : "") + files::read_or_empty("/etc/group");
   for (const std::string_view line : split(entries, '\n')) {
     const auto fields = split(line, ':');
     if (fields.size() > 2 && fields[0] == name) return cmdutil::parse_flag<gid_t>(fields[2]);
@@ -137,9 +136,7 @@ Result<scheduler::Options> load_scheduler_options(const std::string& file,
   const auto read_pem = [](const std::string& base64, const std::string& path) {
     return path.empty() ? base64_decode(base64) : files::read(path);
   };
-  auto configuration = scheduler::Configuration::parse(document, read_pem);
-  if (!configuration) return annotate(configuration.error(), flag);
-  out.configuration = std::move(*configuration);
+  SKIFF_TRY(out.configuration, annotate(scheduler::Configuration::parse(document, read_pem), flag));
   SKIFF_CHECK(annotate(scheduler::Scheduler::check(out), flag));
   return out;
 }

@@ -22,10 +22,8 @@ using membership::TunnelServer;
 // API warnings for objects that assume that cluster DNS is CoreDNS.
 class NetworkWarnings final : public registry::AdmissionPlugin {
  public:
-  explicit NetworkWarnings(bool serves_dns) : serves_dns_(serves_dns) {}
-
   bool handles(const api::Resource& resource) const override {
-    return serves_dns_ && resource.is("", "configmaps");
+    return resource.is("", "configmaps");
   }
 
   Result<Verdict> validate(const registry::AdmissionRequest& request) override {
@@ -46,8 +44,6 @@ class NetworkWarnings final : public registry::AdmissionPlugin {
     if (!request.dry_run()) log::warn("dns", warning);
     request.context->warn(warning);
   }
-
-  bool serves_dns_;
 };
 
 Result<apiserver::TokenOptions> token_options_of(const ServerOptions& options,
@@ -82,7 +78,8 @@ Result<apiserver::Options> api_options_of(const ApiInputs& in,
   o.front_proxy_ca_pem = identity.front_proxy_ca_pem;
   o.checks.push_back({"membership", [in] { return in.datastore.membership->check(); }});
   o.checks.push_back({"components", [in] { return in.supervision.check(); }});
-  o.admission_plugins.push_back(std::make_shared<NetworkWarnings>(!options.node.disabled("dns")));
+  if (!options.node.disabled("dns"))
+    o.admission_plugins.push_back(std::make_shared<NetworkWarnings>());
   for (const auto& feature : options.node.features) {
     in.exits.defer([feature] { feature->stop_server(); });
     feature->add_admission_plugins(context, o.admission_plugins);
