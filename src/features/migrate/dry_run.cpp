@@ -1,4 +1,4 @@
-#include "dry_run.hpp"
+#include "import.hpp"
 
 #include <fmt/format.h>
 

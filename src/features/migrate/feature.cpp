@@ -8,7 +8,6 @@
 #include <filesystem>
 
 #include "copies.hpp"
-#include "dry_run.hpp"
 #include "import.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"

@@ -1,4 +1,4 @@
-// Writes a plan to a new data directory.
+// Writes a plan to a new data directory, or reports what skiff would do with the imported cluster.
 #pragma once
 
 #include "plan.hpp"
@@ -15,5 +15,9 @@ std::string settings_path(const Request& request);
 // A failure leaves nothing behind. If the process is killed, no server or agent starts in the data
 // directory until the import has been repeated. Blocks the event loop.
 Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan plan);
+
+// Runs the control plane on a copy of the plan's objects in memory (server/preview.hpp). Turns
+// logging off. Blocks, and must not be called on an event loop.
+Result<std::vector<Plan::Section>> preview_writes(const K3sDirectory& k3s, const Plan& plan);
 
 }  // namespace skiff::migrate
