@@ -4,7 +4,6 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/fnv.hpp"
-#include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {

@@ -10,7 +10,6 @@
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/apiserver_endpoints.hpp"
 #include "skiff/program/membership/join.hpp"
-#include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/store/format.hpp"
 
 namespace skiff::membership {

@@ -7,7 +7,6 @@
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
-#include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "tls_options.hpp"
 

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "controller.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/lib/base/budget.hpp"
 

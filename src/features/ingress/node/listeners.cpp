@@ -8,8 +8,6 @@
 
 #include <cerrno>
 
-#include "skiff/lib/base/unique_fd.hpp"
-
 namespace skiff::ingress {
 namespace {
 

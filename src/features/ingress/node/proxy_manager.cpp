@@ -10,7 +10,6 @@
 #include <cerrno>
 #include <filesystem>
 #include <functional>
-#include <memory>
 
 #include "config/frames.hpp"
 #include "node/config_tracker.hpp"

@@ -3,11 +3,8 @@
 #include <fmt/format.h>
 
 #include "config/plan.hpp"
-#include "policy/admission.hpp"
 #include "policy/cors.hpp"
-#include "policy/transports.hpp"
 #include "policy/variables.hpp"
-#include "routing/backends.hpp"
 #include "routing/headers.hpp"
 
 namespace skiff::ingress {
