@@ -54,8 +54,9 @@ void IndexSet::erase(std::int64_t index) {
   }
 }
 
-, &Interval::last);
-return at != intervals_.end() && at->first <= index;
+bool IndexSet::contains(std::int64_t index) const {
+  const auto at = std::ranges::lower_bound(intervals_, index, {}, &Interval::last);
+  return at != intervals_.end() && at->first <= index;
 }
 
 std::int64_t IndexSet::size() const {

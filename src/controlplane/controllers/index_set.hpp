@@ -19,7 +19,7 @@ class IndexSet {
   void insert(std::int64_t first, std::int64_t last);
   void insert(const IndexSet& others);
   void erase(std::int64_t index);
-  bool contains(std::int64_t index) const { return first_missing(index) != index; }
+  bool contains(std::int64_t index) const;
   std::int64_t size() const;
   bool empty() const noexcept { return intervals_.empty(); }
   // Returns the size of the intersection.

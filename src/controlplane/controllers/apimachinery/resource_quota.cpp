@@ -178,8 +178,8 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   auto at = tallies_.find(key);
   if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
     std::set<GroupResource> group_resources = QuotaTally(quota->spec().json()).group_resources();
-    retry_if_failed(co_await open_sources(std::move(group_resources)),
-                    &outcome);  // the other resources are reported meanwhile
+    // If one fails, the other resources are reported meanwhile.
+    retry_if_failed(co_await open_sources(std::move(group_resources)), &outcome);
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {
