@@ -7,8 +7,9 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/core.hpp"
+// After the editors: it needs their Document.
+#include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
