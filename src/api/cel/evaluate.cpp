@@ -1,6 +1,4 @@
 // The CEL interpreter.
-#include <unordered_map>
-
 #include "cel/functions.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/lib/base/architecture.hpp"
@@ -441,28 +439,6 @@ std::invoke_result_t<F> metered(std::uint64_t& budget, F evaluate) {
 }
 
 }  // namespace
-
-Function find_function(std::string_view name, bool method, std::size_t arguments) {
-  static const auto table = [] {
-    std::unordered_multimap<std::string_view, const FunctionEntry*> out;
-    for (const auto rows : {operator_functions(), text_functions(), list_functions(),
-                            net_functions(), access_functions()}) {
-      for (const FunctionEntry& r : rows) out.emplace(r.name, &r);
-    }
-    return out;
-  }();
-  const auto [first, last] = table.equal_range(name);
-  for (auto at = first; at != last; ++at) {
-    const FunctionEntry& r = *at->second;
-    if (r.method == method && arguments >= r.min_arguments && arguments <= r.max_arguments)
-      return r.function;
-  }
-  return nullptr;
-}
-
-bool is_function(std::string_view name, bool method, std::size_t arguments) {
-  return find_function(name, method, arguments) != nullptr;
-}
 
 Result<Program> Program::compile(std::string_view text, const std::set<std::string>& variables) {
   if (text.size() > kMaxExpressionBytes)

@@ -32,17 +32,21 @@ struct EvalContext {
 };
 
 // For a method, the receiver is the first argument.
-using Function = Result<Data> (*)(EvalContext& context, std::span<const Data> arguments);
+using Arguments = std::span<const Data>;
+using Function = Result<Data> (*)(EvalContext& context, Arguments arguments);
 
 struct FunctionEntry {
   std::string_view name;
-  bool method;
-  std::size_t min_arguments;  // arguments, the receiver not counted
-  std::size_t max_arguments;
+  // Gets as many arguments as one of the signatures has, but of any types.
   Function function;
+  // "(int, int) int" for functions, "string.(string) bool" for methods, with ";" between. A and B
+  // are type parameters; T is each of the types in `each` in turn.
+  std::string_view signatures;
+  std::string_view each = "";
+  std::size_t max_arguments = 0;  // set if `function` takes more than the signatures list
 };
 
-// The function tables. A name may have several rows with different numbers of arguments.
+// The function tables, for the type checker and the evaluator. A name may have several rows.
 std::span<const FunctionEntry> operator_functions();  // operators.cpp
 std::span<const FunctionEntry> text_functions();      // functions_text.cpp
 std::span<const FunctionEntry> list_functions();      // functions_list.cpp
@@ -53,6 +57,7 @@ std::span<const FunctionEntry> access_functions();    // functions_access.cpp
 Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
                            std::uint64_t& budget);
 
+// Null if no function (or method) has this name and number of arguments, the receiver not counted.
 Function find_function(std::string_view name, bool method, std::size_t arguments);
 
 inline Error no_overload() {

@@ -5,8 +5,6 @@
 namespace skiff::api::cel {
 namespace {
 
-using Arguments = std::span<const Data>;
-
 // Returns the authorizer check with one more attribute set.
 template <const char* part>
 Result<Data> with(EvalContext&, Arguments a) {
@@ -80,20 +78,20 @@ Result<Data> errored(EvalContext&, Arguments a) {
 }
 
 constexpr FunctionEntry kAccessTable[] = {
-    {"group", true, 1, 1, with<kGroup>},
-    {"resource", true, 1, 1, with<kResource>},
-    {"subresource", true, 1, 1, with<kSubresource>},
-    {"namespace", true, 1, 1, with<kNamespace>},
-    {"name", true, 1, 1, with<kName>},
-    {"path", true, 1, 1, with<kPath>},
-    {"fieldSelector", true, 1, 1, with<kFieldSelector>},
-    {"labelSelector", true, 1, 1, with<kLabelSelector>},
-    {"serviceAccount", true, 2, 2, service_account},
-    {"check", true, 1, 1, check_access},
-    {"allowed", true, 0, 0, allowed},
-    {"reason", true, 0, 0, empty_decision_text},
-    {"error", true, 0, 0, empty_decision_text},
-    {"errored", true, 0, 0, errored},
+    {"group", with<kGroup>, "authorizer.(string) groupcheck"},
+    {"resource", with<kResource>, "groupcheck.(string) resourcecheck"},
+    {"subresource", with<kSubresource>, "resourcecheck.(string) resourcecheck"},
+    {"namespace", with<kNamespace>, "resourcecheck.(string) resourcecheck"},
+    {"name", with<kName>, "resourcecheck.(string) resourcecheck"},
+    {"path", with<kPath>, "authorizer.(string) pathcheck"},
+    {"fieldSelector", with<kFieldSelector>, "resourcecheck.(string) resourcecheck"},
+    {"labelSelector", with<kLabelSelector>, "resourcecheck.(string) resourcecheck"},
+    {"serviceAccount", service_account, "authorizer.(string, string) authorizer"},
+    {"check", check_access, "pathcheck.(string) decision;resourcecheck.(string) decision"},
+    {"allowed", allowed, "decision.() bool"},
+    {"reason", empty_decision_text, "decision.() string"},
+    {"error", empty_decision_text, "decision.() string"},
+    {"errored", errored, "decision.() bool"},
 };
 
 }  // namespace

@@ -8,11 +8,9 @@
 
 namespace skiff::api::cel {
 
-Result<Data> text_index_of(EvalContext& context, std::span<const Data> arguments, bool last);
+Result<Data> text_index_of(EvalContext& context, Arguments arguments, bool last);
 
 namespace {
-
-using Arguments = std::span<const Data>;
 
 template <bool last>
 Result<Data> list_index_of(EvalContext& context, Arguments a) {
@@ -49,7 +47,7 @@ Result<Data> sum(EvalContext& context, Arguments a) {
       continue;
     }
     const Data pair[] = {*total, d};
-    SKIFF_TRY(total, plus(context, std::span<const Data>(pair)));
+    SKIFF_TRY(total, plus(context, pair));
   }
   return total ? *total : Data(std::int64_t{0});
 }
@@ -241,38 +239,40 @@ Result<Data> absolute(EvalContext&, Arguments a) {
 }
 
 constexpr FunctionEntry kListTable[] = {
-    {"indexOf", true, 1, 2, list_index_of<false>},
-    {"lastIndexOf", true, 1, 2, list_index_of<true>},
-    {"isSorted", true, 0, 0, is_sorted},
-    {"sum", true, 0, 0, sum},
-    {"min", true, 0, 0, min_or_max<false>},
-    {"max", true, 0, 0, min_or_max<true>},
-    {"distinct", true, 0, 0, distinct},
-    {"flatten", true, 0, 1, flatten},
-    {"lists.range", false, 1, 1, range},
-    {"first", true, 0, 0, first_or_last<false>},
-    {"last", true, 0, 0, first_or_last<true>},
-    {"slice", true, 2, 2, slice},
-    {"sort", true, 0, 0, sort},
-    {"sets.contains", false, 2, 2, sets_contains},
-    {"sets.equivalent", false, 2, 2, sets_equivalent},
-    {"sets.intersects", false, 2, 2, sets_intersects},
-    {"optional.of", false, 1, 1, optional_of},
-    {"optional.none", false, 0, 0, optional_none},
-    {"optional.ofNonZeroValue", false, 1, 1, optional_of_non_zero},
-    {"optional.unwrap", false, 1, 1, unwrap},
-    {"unwrapOpt", true, 0, 0, unwrap},
-    {"hasValue", true, 0, 0, has_value},
-    {"value", true, 0, 0, value},
-    {"orValue", true, 1, 1, or_value},
-    {"or", true, 1, 1, or_},
-    {"math.greatest", false, 1, 16, min_or_max<true>},
-    {"math.least", false, 1, 16, min_or_max<false>},
-    {"math.ceil", false, 1, 1, rounded<std::ceil>},
-    {"math.floor", false, 1, 1, rounded<std::floor>},
-    {"math.round", false, 1, 1, rounded<std::round>},
-    {"math.trunc", false, 1, 1, rounded<std::trunc>},
-    {"math.abs", false, 1, 1, absolute},
+    {"indexOf", list_index_of<false>,
+     "string.(string) int;string.(string, int) int;list(A).(A) int"},
+    {"lastIndexOf", list_index_of<true>,
+     "string.(string) int;string.(string, int) int;list(A).(A) int"},
+    {"isSorted", is_sorted, "list(A).() bool"},
+    {"sum", sum, "list(A).() A"},
+    {"min", min_or_max<false>, "list(A).() A"},
+    {"max", min_or_max<true>, "list(A).() A"},
+    {"distinct", distinct, "list(A).() list(A)"},
+    {"flatten", flatten, "list(list(A)).() list(A);list(dyn).(int) list(dyn)"},
+    {"lists.range", range, "(int) list(int)"},
+    {"first", first_or_last<false>, "list(A).() optional(A)"},
+    {"last", first_or_last<true>, "list(A).() optional(A)"},
+    {"slice", slice, "list(A).(int, int) list(A)"},
+    {"sort", sort, "list(A).() list(A)"},
+    {"sets.contains", sets_contains, "(list(A), list(A)) bool"},
+    {"sets.equivalent", sets_equivalent, "(list(A), list(A)) bool"},
+    {"sets.intersects", sets_intersects, "(list(A), list(A)) bool"},
+    {"optional.of", optional_of, "(A) optional(A)"},
+    {"optional.none", optional_none, "() optional(A)"},
+    {"optional.ofNonZeroValue", optional_of_non_zero, "(A) optional(A)"},
+    {"optional.unwrap", unwrap, "(list(optional(A))) list(A)"},
+    {"unwrapOpt", unwrap, "list(optional(A)).() list(A)"},
+    {"hasValue", has_value, "optional(A).() bool"},
+    {"value", value, "optional(A).() A"},
+    {"orValue", or_value, "optional(A).(A) A"},
+    {"or", or_, "optional(A).(optional(A)) optional(A)"},
+    {"math.greatest", min_or_max<true>, "(A) dyn;(A, A) A;(A, A, A) A", "", 16},
+    {"math.least", min_or_max<false>, "(A) dyn;(A, A) A;(A, A, A) A", "", 16},
+    {"math.ceil", rounded<std::ceil>, "(double) double"},
+    {"math.floor", rounded<std::floor>, "(double) double"},
+    {"math.round", rounded<std::round>, "(double) double"},
+    {"math.trunc", rounded<std::trunc>, "(double) double"},
+    {"math.abs", absolute, "(int) int;(double) double"},
 };
 
 }  // namespace

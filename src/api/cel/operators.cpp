@@ -9,8 +9,6 @@
 namespace skiff::api::cel {
 namespace {
 
-using Arguments = std::span<const Data>;
-
 __extension__ using Int128 = __int128;
 
 constexpr std::chrono::seconds kFirstSecond(-62'135'596'800);
@@ -345,43 +343,66 @@ Result<Data> time_part(EvalContext&, Arguments a) {
   return no_overload();
 }
 
+constexpr std::string_view kOrdered = "bool int uint double string bytes duration timestamp";
+constexpr std::string_view kNumbers = "int uint double";
+
 constexpr FunctionEntry kOperatorsTable[] = {
-    {"==", false, 2, 2, equals},
-    {"!=", false, 2, 2, not_equals},
-    {"<", false, 2, 2, ordered<std::less<>>},
-    {"<=", false, 2, 2, ordered<std::less_equal<>>},
-    {">", false, 2, 2, ordered<std::greater<>>},
-    {">=", false, 2, 2, ordered<std::greater_equal<>>},
-    {"in", false, 2, 2, in},
-    {"!", false, 1, 1, not_},
-    {"+", false, 2, 2, add},
-    {"-", false, 2, 2, subtract},
-    {"-", false, 1, 1, negate},
-    {"*", false, 2, 2, multiply},
-    {"/", false, 2, 2, divide<false>},
-    {"%", false, 2, 2, divide<true>},
-    {"size", false, 1, 1, size},
-    {"size", true, 0, 0, size},
-    {"type", false, 1, 1, type},
-    {"dyn", false, 1, 1, identity_function},
-    {"int", false, 1, 1, to_int},
-    {"uint", false, 1, 1, to_uint},
-    {"double", false, 1, 1, to_double},
-    {"string", false, 1, 1, to_string},
-    {"bytes", false, 1, 1, to_bytes},
-    {"bool", false, 1, 1, to_bool},
-    {"duration", false, 1, 1, to_duration},
-    {"timestamp", false, 1, 1, to_timestamp},
-    {"getFullYear", true, 0, 1, time_part<TimeField::year>},
-    {"getMonth", true, 0, 1, time_part<TimeField::month>},
-    {"getDayOfMonth", true, 0, 1, time_part<TimeField::day_of_month>},
-    {"getDate", true, 0, 1, time_part<TimeField::date>},
-    {"getDayOfWeek", true, 0, 1, time_part<TimeField::day_of_week>},
-    {"getDayOfYear", true, 0, 1, time_part<TimeField::day_of_year>},
-    {"getHours", true, 0, 1, time_part<TimeField::hours>},
-    {"getMinutes", true, 0, 1, time_part<TimeField::minutes>},
-    {"getSeconds", true, 0, 1, time_part<TimeField::seconds>},
-    {"getMilliseconds", true, 0, 1, time_part<TimeField::millis>},
+    {"==", equals, "(A, A) bool"},
+    {"!=", not_equals, "(A, A) bool"},
+    // Numbers of different types may be compared, but not equated.
+    {"<", ordered<std::less<>>, "(T, T) bool", kOrdered},
+    {"<", ordered<std::less<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {"<=", ordered<std::less_equal<>>, "(T, T) bool", kOrdered},
+    {"<=", ordered<std::less_equal<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {">", ordered<std::greater<>>, "(T, T) bool", kOrdered},
+    {">", ordered<std::greater<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {">=", ordered<std::greater_equal<>>, "(T, T) bool", kOrdered},
+    {">=", ordered<std::greater_equal<>>, "(int, T) bool;(uint, T) bool;(double, T) bool",
+     kNumbers},
+    {"in", in, "(A, list(A)) bool;(A, map(A, B)) bool"},
+    {"!", not_, "(bool) bool"},
+    {"+", add, "(T, T) T", "int uint double string bytes duration"},
+    {"+", add,
+     "(list(A), list(A)) list(A);(timestamp, duration) timestamp;"
+     "(duration, timestamp) timestamp"},
+    {"-", subtract, "(T, T) T", "int uint double duration"},
+    {"-", subtract, "(timestamp, timestamp) duration;(timestamp, duration) timestamp"},
+    {"-", negate, "(int) int;(double) double"},
+    {"*", multiply, "(T, T) T", kNumbers},
+    {"/", divide<false>, "(T, T) T", kNumbers},
+    {"%", divide<true>, "(int, int) int;(uint, uint) uint"},
+    {"size", size, "(T) int;T.() int", "string bytes list(A) map(A, B)"},
+    {"type", type, "(A) type"},
+    {"dyn", identity_function, "(A) dyn"},
+    {"int", to_int, "(T) int", "int uint double string timestamp"},
+    {"uint", to_uint, "(T) uint", "int uint double string"},
+    {"double", to_double, "(T) double", "int uint double string"},
+    {"string", to_string, "(T) string",
+     "bool int uint double string bytes duration timestamp ip cidr"},
+    {"bytes", to_bytes, "(bytes) bytes;(string) bytes"},
+    {"bool", to_bool, "(bool) bool;(string) bool"},
+    {"duration", to_duration, "(duration) duration;(string) duration;(int) duration"},
+    {"timestamp", to_timestamp, "(timestamp) timestamp;(string) timestamp;(int) timestamp"},
+    {"getFullYear", time_part<TimeField::year>, "timestamp.() int;timestamp.(string) int"},
+    {"getMonth", time_part<TimeField::month>, "timestamp.() int;timestamp.(string) int"},
+    {"getDayOfMonth", time_part<TimeField::day_of_month>,
+     "timestamp.() int;timestamp.(string) int"},
+    {"getDate", time_part<TimeField::date>, "timestamp.() int;timestamp.(string) int"},
+    {"getDayOfWeek", time_part<TimeField::day_of_week>, "timestamp.() int;timestamp.(string) int"},
+    {"getDayOfYear", time_part<TimeField::day_of_year>, "timestamp.() int;timestamp.(string) int"},
+    {"getHours", time_part<TimeField::hours>,
+     "timestamp.() int;timestamp.(string) int;duration.() int"},
+    {"getMinutes", time_part<TimeField::minutes>,
+     "timestamp.() int;timestamp.(string) int;duration.() int"},
+    {"getSeconds", time_part<TimeField::seconds>,
+     "timestamp.() int;timestamp.(string) int;duration.() int"},
+    {"getMilliseconds", time_part<TimeField::millis>,
+     "timestamp.() int;timestamp.(string) int;duration.() int"},
+    // The evaluator implements these itself.
+    {"&&", nullptr, "(bool, bool) bool"},
+    {"||", nullptr, "(bool, bool) bool"},
+    {"?:", nullptr, "(bool, A, A) A"},
+    {"[]", nullptr, "(list(A), int) A;(map(A, B), A) B"},
 };
 
 }  // namespace

@@ -1,6 +1,7 @@
 // The CEL parser, following cel-spec's grammar. Macros become dedicated AST nodes.
 #include <algorithm>
 
+#include "cel/functions.hpp"
 #include "cel/lexer.hpp"
 #include "cel/syntax.hpp"
 
@@ -242,7 +243,7 @@ class Parser {
     }
     SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
     if (is_library(library) && !is_bound(library)) return call(library + "." + name, at, arguments);
-    if (!is_function(name, true, arguments.size())) return undeclared_reference(name, at);
+    if (!find_function(name, true, arguments.size())) return undeclared_reference(name, at);
     arguments.insert(arguments.begin(), std::move(receiver));
     auto node = make(Type::call, at, std::move(arguments));
     node->text = name;
@@ -255,7 +256,7 @@ class Parser {
   }
 
   Result<NodePtr> call(const std::string& name, std::size_t at, std::vector<NodePtr> arguments) {
-    if (!is_function(name, false, arguments.size())) return undeclared_reference(name, at);
+    if (!find_function(name, false, arguments.size())) return undeclared_reference(name, at);
     return operation(name, at, std::move(arguments));
   }
 

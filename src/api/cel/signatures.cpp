@@ -1,186 +1,14 @@
 #include "cel/signatures.hpp"
 
 #include <algorithm>
+#include <unordered_map>
+
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
 
 using Kind = Type::Kind;
-
-struct Row {
-  std::string_view name;
-  // "(int, int) int" for functions, "string.(string) bool" for methods, with ";" between. A and B
-  // are type parameters; T is each of the listed types in turn.
-  std::string_view signatures;
-  std::string_view each = "";
-};
-
-constexpr std::string_view kOrdered = "bool int uint double string bytes duration timestamp";
-constexpr std::string_view kNumbers = "int uint double";
-
-constexpr Row kSignaturesTable[] = {
-    // Operators. Numbers of different types may be compared, but not equated.
-    {"==", "(A, A) bool"},
-    {"!=", "(A, A) bool"},
-    {"<", "(T, T) bool", kOrdered},
-    {"<=", "(T, T) bool", kOrdered},
-    {">", "(T, T) bool", kOrdered},
-    {">=", "(T, T) bool", kOrdered},
-    {"<", "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
-    {"<=", "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
-    {">", "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
-    {">=", "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
-    {"in", "(A, list(A)) bool;(A, map(A, B)) bool"},
-    {"&&", "(bool, bool) bool"},
-    {"||", "(bool, bool) bool"},
-    {"?:", "(bool, A, A) A"},
-    {"!", "(bool) bool"},
-    {"+", "(T, T) T", "int uint double string bytes duration"},
-    {"+",
-     "(list(A), list(A)) list(A);(timestamp, duration) timestamp;"
-     "(duration, timestamp) timestamp"},
-    {"-", "(T, T) T", "int uint double duration"},
-    {"-",
-     "(timestamp, timestamp) duration;(timestamp, duration) timestamp;(int) int;"
-     "(double) double"},
-    {"*", "(T, T) T", kNumbers},
-    {"/", "(T, T) T", kNumbers},
-    {"%", "(int, int) int;(uint, uint) uint"},
-    {"[]", "(list(A), int) A;(map(A, B), A) B"},
-    // Conversions
-    {"size", "(T) int;T.() int", "string bytes list(A) map(A, B)"},
-    {"type", "(A) type"},
-    {"dyn", "(A) dyn"},
-    {"int", "(T) int", "int uint double string timestamp"},
-    {"uint", "(T) uint", "int uint double string"},
-    {"double", "(T) double", "int uint double string"},
-    {"string", "(T) string", "bool int uint double string bytes duration timestamp ip cidr"},
-    {"bytes", "(bytes) bytes;(string) bytes"},
-    {"bool", "(bool) bool;(string) bool"},
-    {"duration", "(duration) duration;(string) duration;(int) duration"},
-    {"timestamp", "(timestamp) timestamp;(string) timestamp;(int) timestamp"},
-    // Time
-    {"getFullYear", "timestamp.() int;timestamp.(string) int"},
-    {"getMonth", "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfMonth", "timestamp.() int;timestamp.(string) int"},
-    {"getDate", "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfWeek", "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfYear", "timestamp.() int;timestamp.(string) int"},
-    {"getHours", "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getMinutes", "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getSeconds", "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getMilliseconds", "timestamp.() int;timestamp.(string) int;duration.() int"},
-    // Strings
-    {"contains", "string.(string) bool"},
-    {"startsWith", "string.(string) bool"},
-    {"endsWith", "string.(string) bool"},
-    {"matches", "string.(string) bool;(string, string) bool"},
-    {"find", "string.(string) string"},
-    {"findAll", "string.(string) list(string);string.(string, int) list(string)"},
-    {"charAt", "string.(int) string"},
-    {"lowerAscii", "string.() string"},
-    {"upperAscii", "string.() string"},
-    {"trim", "string.() string"},
-    {"replace", "string.(string, string) string;string.(string, string, int) string"},
-    {"split", "string.(string) list(string);string.(string, int) list(string)"},
-    {"substring", "string.(int) string;string.(int, int) string"},
-    {"format", "string.(list(dyn)) string"},
-    {"join", "list(string).() string;list(string).(string) string"},
-    {"indexOf", "string.(string) int;string.(string, int) int;list(A).(A) int"},
-    {"lastIndexOf", "string.(string) int;string.(string, int) int;list(A).(A) int"},
-    {"reverse", "string.() string;list(A).() list(A)"},
-    {"jsonpatch.escapeKey", "(string) string"},
-    {"strings.quote", "(string) string"},
-    // Lists and sets
-    {"isSorted", "list(A).() bool"},
-    {"sum", "list(A).() A"},
-    {"min", "list(A).() A"},
-    {"max", "list(A).() A"},
-    {"distinct", "list(A).() list(A)"},
-    {"flatten", "list(list(A)).() list(A);list(dyn).(int) list(dyn)"},
-    {"lists.range", "(int) list(int)"},
-    {"first", "list(A).() optional(A)"},
-    {"last", "list(A).() optional(A)"},
-    {"slice", "list(A).(int, int) list(A)"},
-    {"sort", "list(A).() list(A)"},
-    {"sets.contains", "(list(A), list(A)) bool"},
-    {"sets.equivalent", "(list(A), list(A)) bool"},
-    {"sets.intersects", "(list(A), list(A)) bool"},
-    {"math.greatest", "(A) dyn;(A, A) A;(A, A, A) A"},
-    {"math.least", "(A) dyn;(A, A) A;(A, A, A) A"},
-    {"math.ceil", "(double) double"},
-    {"math.floor", "(double) double"},
-    {"math.round", "(double) double"},
-    {"math.trunc", "(double) double"},
-    {"math.abs", "(int) int;(double) double"},
-    // Optional values
-    {"optional.of", "(A) optional(A)"},
-    {"optional.ofNonZeroValue", "(A) optional(A)"},
-    {"optional.none", "() optional(A)"},
-    {"optional.unwrap", "(list(optional(A))) list(A)"},
-    {"unwrapOpt", "list(optional(A)).() list(A)"},
-    {"hasValue", "optional(A).() bool"},
-    {"value", "optional(A).() A"},
-    {"or", "optional(A).(optional(A)) optional(A)"},
-    {"orValue", "optional(A).(A) A"},
-    // Kubernetes' libraries
-    {"quantity", "(string) quantity"},
-    {"isQuantity", "(string) bool"},
-    {"sign", "quantity.() int"},
-    {"isInteger", "quantity.() bool"},
-    {"asInteger", "quantity.() int"},
-    {"asApproximateFloat", "quantity.() double"},
-    {"add", "quantity.(quantity) quantity;quantity.(int) quantity"},
-    {"sub", "quantity.(quantity) quantity;quantity.(int) quantity"},
-    {"compareTo", "T.(T) int", "quantity semver"},
-    {"isLessThan", "T.(T) bool", "quantity semver"},
-    {"isGreaterThan", "T.(T) bool", "quantity semver"},
-    {"semver", "(string) semver;(string, bool) semver"},
-    {"isSemver", "(string) bool;(string, bool) bool"},
-    {"major", "semver.() int"},
-    {"minor", "semver.() int"},
-    {"patch", "semver.() int"},
-    {"ip", "(string) ip;cidr.() ip"},
-    {"isIP", "(string) bool"},
-    {"ip.isCanonical", "(string) bool"},
-    {"family", "ip.() int"},
-    {"isUnspecified", "ip.() bool"},
-    {"isLoopback", "ip.() bool"},
-    {"isLinkLocalMulticast", "ip.() bool"},
-    {"isLinkLocalUnicast", "ip.() bool"},
-    {"isGlobalUnicast", "ip.() bool"},
-    {"cidr", "(string) cidr"},
-    {"isCIDR", "(string) bool"},
-    {"containsIP", "cidr.(ip) bool;cidr.(string) bool"},
-    {"containsCIDR", "cidr.(cidr) bool;cidr.(string) bool"},
-    {"prefixLength", "cidr.() int"},
-    {"masked", "cidr.() cidr"},
-    {"url", "(string) url"},
-    {"isURL", "(string) bool"},
-    {"getScheme", "url.() string"},
-    {"getHost", "url.() string"},
-    {"getHostname", "url.() string"},
-    {"getPort", "url.() string"},
-    {"getEscapedPath", "url.() string"},
-    {"getQuery", "url.() map(string, list(string))"},
-    {"format.named", "(string) optional(format)"},
-    {"validate", "format.(string) optional(list(string))"},
-    // Authorizer library
-    {"path", "authorizer.(string) pathcheck"},
-    {"group", "authorizer.(string) groupcheck"},
-    {"serviceAccount", "authorizer.(string, string) authorizer"},
-    {"resource", "groupcheck.(string) resourcecheck"},
-    {"subresource", "resourcecheck.(string) resourcecheck"},
-    {"namespace", "resourcecheck.(string) resourcecheck"},
-    {"name", "resourcecheck.(string) resourcecheck"},
-    {"fieldSelector", "resourcecheck.(string) resourcecheck"},
-    {"labelSelector", "resourcecheck.(string) resourcecheck"},
-    {"check", "pathcheck.(string) decision;resourcecheck.(string) decision"},
-    {"allowed", "decision.() bool"},
-    {"reason", "decision.() string"},
-    {"error", "decision.() string"},
-    {"errored", "decision.() bool"},
-};
 
 struct TypeKeyword {
   std::string_view keyword;
@@ -217,7 +45,7 @@ constexpr TypeKeyword kTypeKeywords[] = {
     {"decision", Kind::object, "kubernetes.authorization.Decision"},
 };
 
-// Parses the table above. Any syntax error is a programming error.
+// Parses FunctionEntry::signatures. Any syntax error is a programming error.
 class Reader {
  public:
   Reader(std::string_view text, std::string_view each) : rest_(text), each_(each) {}
@@ -229,12 +57,7 @@ class Reader {
       out.arguments.push_back(type());
       take('.');
     }
-    take('(');
-    while (!rest_.starts_with(')')) {
-      out.arguments.push_back(type());
-      if (rest_.starts_with(", ")) rest_.remove_prefix(2);
-    }
-    take(')');
+    type_list(out.arguments);
     take(' ');
     out.result = type();
     return out;
@@ -249,19 +72,19 @@ class Reader {
     auto out = std::make_shared<Type>();
     out->kind = known->kind;
     out->name = known->name;
-    const bool has_parameters =
-        out->kind == Kind::list || out->kind == Kind::map || out->kind == Kind::optional;
-    if (!has_parameters) return out;
-    take('(');
-    while (!rest_.starts_with(')')) {
-      out->inner.push_back(type());
-      if (rest_.starts_with(", ")) rest_.remove_prefix(2);
-    }
-    take(')');
+    if (rest_.starts_with('(')) type_list(out->inner);
     return out;
   }
 
  private:
+  void type_list(std::vector<TypePtr>& out) {
+    take('(');
+    while (!rest_.starts_with(')')) {
+      out.push_back(type());
+      if (rest_.starts_with(", ")) rest_.remove_prefix(2);
+    }
+    take(')');
+  }
   void take(char c) {
     SKIFF_ASSERT(rest_.starts_with(c), "malformed function signature");
     rest_.remove_prefix(1);
@@ -286,25 +109,19 @@ std::vector<std::string_view> split_types(std::string_view text) {
   return out;
 }
 
-using Table = std::map<std::string, std::vector<Signature>, std::less<>>;
+using Table = std::unordered_map<std::string_view, std::vector<Signature>>;
 
 Table read_table() {
   Table out;
-  for (const Row& row : kSignaturesTable) {
-    std::string_view rest = row.signatures;
-    while (!rest.empty()) {
-      const std::string_view one = rest.substr(0, rest.find(';'));
-      rest.remove_prefix(std::min(one.size() + 1, rest.size()));
-      for (const std::string_view each : split_types(row.each)) {
-        out[std::string(row.name)].push_back(Reader(one, each).signature());
+  for (const auto rows : {operator_functions(), text_functions(), list_functions(), net_functions(),
+                          access_functions()}) {
+    for (const FunctionEntry& row : rows) {
+      for (const std::string_view one : skiff::split(row.signatures, ';')) {
+        for (const std::string_view each : split_types(row.each)) {
+          out[row.name].emplace_back(Reader(one, each).signature()).entry = &row;
+        }
       }
     }
-  }
-  for (const char* format :
-       {"dns1123Label", "dns1123Subdomain", "dns1035Label", "dns1123LabelPrefix",
-        "dns1123SubdomainPrefix", "dns1035LabelPrefix", "qualifiedName", "labelValue", "uri",
-        "uuid", "byte", "date", "datetime"}) {
-    out["format." + std::string(format)].push_back(Reader("() format", "").signature());
   }
   return out;
 }
@@ -316,6 +133,16 @@ std::span<const Signature> signatures_of(std::string_view function) {
   const auto at = table.find(function);
   if (at == table.end()) return {};
   return at->second;
+}
+
+Function find_function(std::string_view name, bool method, std::size_t arguments) {
+  const std::size_t count = arguments + (method ? 1 : 0);
+  for (const Signature& s : signatures_of(name)) {
+    const std::size_t listed = s.arguments.size();
+    if (s.method == method && count >= listed && count <= std::max(listed, s.entry->max_arguments))
+      return s.entry->function;
+  }
+  return nullptr;
 }
 
 bool accepts(const TypePtr& expected, const TypePtr& actual, Parameters& parameters) {

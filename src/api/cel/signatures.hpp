@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "cel/functions.hpp"
 #include "skiff/api/cel_types.hpp"
 
 namespace skiff::api::cel {
@@ -15,6 +16,7 @@ struct Signature {
   bool method = false;
   std::vector<TypePtr> arguments;  // for a method, the receiver comes first
   TypePtr result;
+  const FunctionEntry* entry = nullptr;
 };
 
 // Returns all overloads of a function; empty if it is unknown.

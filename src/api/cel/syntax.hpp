@@ -48,8 +48,4 @@ using NodePtr = std::shared_ptr<const Node>;
 Result<NodePtr> parse(std::string_view text, const std::set<std::string>& variables,
                       std::set<std::string, std::less<>>& used);
 
-// Whether a function (or method) with this name and number of arguments exists. The receiver is not
-// counted.
-bool is_function(std::string_view name, bool method, std::size_t arguments);
-
 }  // namespace skiff::api::cel
