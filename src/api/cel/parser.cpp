@@ -4,6 +4,7 @@
 #include "cel/functions.hpp"
 #include "cel/lexer.hpp"
 #include "cel/syntax.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -55,18 +56,6 @@ class Parser {
  private:
   using Type = Node::Type;
 
-  // Tracks the recursion depth, which the input controls.
-  class DepthGuard {
-   public:
-    explicit DepthGuard(int& depth) : depth_(depth) { ++depth_; }
-    DepthGuard(const DepthGuard&) = delete;
-    DepthGuard& operator=(const DepthGuard&) = delete;
-    ~DepthGuard() { --depth_; }
-
-   private:
-    int& depth_;
-  };
-
   const Token& current() const { return tokens_[at_]; }
   bool is(std::string_view symbol) const {
     return current().type == Token::Type::symbol && current().text == symbol;
@@ -85,10 +74,16 @@ class Parser {
     if (accept(symbol)) return {};
     return error(current().at, "Syntax error: expected '" + std::string(symbol) + "'");
   }
+  Result<std::string> identifier() {
+    if (current().type != Token::Type::name) return unexpected();
+    return tokens_[at_++].text;
+  }
 
-  static std::shared_ptr<Node> make(Type type, std::size_t at, std::vector<NodePtr> children = {}) {
+  static std::shared_ptr<Node> make(Type type, std::size_t at, std::vector<NodePtr> children = {},
+                                    std::string text = "") {
     auto node = std::make_shared<Node>();
     node->type = type;
+    node->text = std::move(text);
     node->at = at;
     for (NodePtr& child : children) add_child(*node, std::move(child));
     return node;
@@ -102,14 +97,12 @@ class Parser {
     node.children.push_back(std::move(child));
   }
   static NodePtr operation(std::string name, std::size_t at, std::vector<NodePtr> children) {
-    auto node = make(Type::call, at, std::move(children));
-    node->text = std::move(name);
-    return node;
+    return make(Type::call, at, std::move(children), std::move(name));
   }
 
   Result<NodePtr> expression() {
-    const DepthGuard level(depth_);
-    if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
+    const ScopeExit leave([this] { --depth_; });
+    if (++depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
     SKIFF_TRY(NodePtr condition, logical_or());
     const std::size_t at = current().at;
     if (!accept("?")) return condition;
@@ -173,8 +166,8 @@ class Parser {
   }
 
   Result<NodePtr> unary() {
-    const DepthGuard level(depth_);
-    if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
+    const ScopeExit leave([this] { --depth_; });
+    if (++depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
     const std::size_t at = current().at;
     if (accept("!")) {
       SKIFF_TRY(NodePtr inner, unary());
@@ -195,15 +188,12 @@ class Parser {
       const std::size_t at = current().at;
       if (accept(".")) {
         const bool optional = accept("?");
-        if (current().type != Token::Type::name) return unexpected();
-        const std::string name = current().text;
-        ++at_;
+        SKIFF_TRY(const std::string name, identifier());
         if (!optional && is("(")) {
           SKIFF_TRY(left, method(std::move(left), name, at));
           continue;
         }
-        auto node = make(Type::select, at, {std::move(left)});
-        node->text = name;
+        auto node = make(Type::select, at, {std::move(left)}, name);
         node->optional = optional;
         left = std::move(node);
       } else if (accept("[")) {
@@ -245,8 +235,7 @@ class Parser {
     if (is_library(library) && !is_bound(library)) return call(library + "." + name, at, arguments);
     if (!find_function(name, true, arguments.size())) return undeclared_reference(name, at);
     arguments.insert(arguments.begin(), std::move(receiver));
-    auto node = make(Type::call, at, std::move(arguments));
-    node->text = name;
+    auto node = make(Type::call, at, std::move(arguments), name);
     node->method = true;
     return NodePtr(std::move(node));
   }
@@ -261,9 +250,7 @@ class Parser {
   }
 
   Result<NodePtr> bind(std::size_t at) {
-    if (current().type != Token::Type::name) return unexpected();
-    const std::string name = current().text;
-    ++at_;
+    SKIFF_TRY(const std::string name, identifier());
     SKIFF_CHECK(expect(","));
     SKIFF_TRY(NodePtr value, expression());
     SKIFF_CHECK(expect(","));
@@ -306,8 +293,7 @@ class Parser {
     if (!bodies) return bodies.error();
     if (bodies->size() != arguments - names.size()) return error(at, "unexpected trailing comma");
     bodies->insert(bodies->begin(), range);
-    auto node = make(Type::macro, at, std::move(*bodies));
-    node->text = name;
+    auto node = make(Type::macro, at, std::move(*bodies), name);
     node->names = std::move(names);
     return NodePtr(std::move(node));
   }
@@ -354,8 +340,7 @@ class Parser {
       if (t.text != "null") node->literal = Data(t.text == "true");
       return NodePtr(std::move(node));
     }
-    if (is("(")) {
-      ++at_;
+    if (accept("(")) {
       if (t.text == "has") return has(t.at);
       SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
       return call(t.text, t.at, std::move(arguments));
@@ -368,9 +353,7 @@ class Parser {
         return undeclared_reference(t.text, t.at);
       }
     }
-    auto node = make(Type::name, t.at);
-    node->text = t.text;
-    return NodePtr(std::move(node));
+    return NodePtr(make(Type::name, t.at, {}, t.text));
   }
 
   static bool is_type(std::string_view name) {
@@ -393,33 +376,14 @@ class Parser {
     std::string type = first.text;
     for (; at_ < brace; ++at_) type += current().text;
     ++at_;
-    auto node = make(Type::structure, first.at);
-    node->text = std::move(type);
-    while (!accept("}")) {
-      if (!node->children.empty()) {
-        SKIFF_CHECK(expect(","));
-        if (accept("}")) break;
-      }
-      node->optional_elements.push_back(accept("?"));
-      if (current().type != Token::Type::name) return unexpected();
-      auto key = make(Type::literal, current().at);
-      key->literal = Data(current().text);
-      ++at_;
-      SKIFF_CHECK(expect(":"));
-      SKIFF_TRY(NodePtr value, expression());
-      add_child(*node, std::move(key));
-      add_child(*node, std::move(value));
-    }
-    return NodePtr(std::move(node));
+    return elements(make(Type::structure, first.at, {}, std::move(type)), "}");
   }
 
   Result<NodePtr> has(std::size_t at) {
     SKIFF_TRY(NodePtr field, expression());
     SKIFF_CHECK(expect(")"));
     if (field->type != Type::select) return error(at, "invalid argument to has() macro");
-    auto node = make(Type::has, at, field->children);
-    node->text = field->text;
-    return NodePtr(std::move(node));
+    return NodePtr(make(Type::has, at, field->children, field->text));
   }
 
   // The lexer reads 9223372036854775808 as this value. It is valid only after a minus sign.
@@ -450,40 +414,35 @@ class Parser {
       SKIFF_CHECK(expect(")"));
       return inner;
     }
-    if (accept("[")) return list_literal(at);
-    if (accept("{")) return map_literal(at);
+    if (accept("[")) return elements(make(Type::list, at), "]");
+    if (accept("{")) return elements(make(Type::map, at), "}");
     return unexpected();
   }
 
-  Result<NodePtr> list_literal(std::size_t at) {
-    auto node = make(Type::list, at);
-    while (!accept("]")) {
+  // Parses the elements of a list, map or struct literal into `node`, up to and including `end`.
+  Result<NodePtr> elements(std::shared_ptr<Node> node, std::string_view end) {
+    while (!accept(end)) {
       if (!node->children.empty()) {
         SKIFF_CHECK(expect(","));
-        if (accept("]")) break;
+        if (accept(end)) break;
       }
       node->optional_elements.push_back(accept("?"));
-      SKIFF_TRY(NodePtr item, expression());
-      add_child(*node, std::move(item));
+      if (node->type != Type::list) {
+        SKIFF_TRY(NodePtr key, node->type == Type::map ? expression() : field_name());
+        SKIFF_CHECK(expect(":"));
+        add_child(*node, std::move(key));
+      }
+      SKIFF_TRY(NodePtr value, expression());
+      add_child(*node, std::move(value));
     }
     return NodePtr(std::move(node));
   }
 
-  Result<NodePtr> map_literal(std::size_t at) {
-    auto node = make(Type::map, at);
-    while (!accept("}")) {
-      if (!node->children.empty()) {
-        SKIFF_CHECK(expect(","));
-        if (accept("}")) break;
-      }
-      node->optional_elements.push_back(accept("?"));
-      SKIFF_TRY(NodePtr key, expression());
-      SKIFF_CHECK(expect(":"));
-      SKIFF_TRY(NodePtr value, expression());
-      add_child(*node, std::move(key));
-      add_child(*node, std::move(value));
-    }
-    return NodePtr(std::move(node));
+  Result<NodePtr> field_name() {
+    auto key = make(Type::literal, current().at);
+    SKIFF_TRY(std::string name, identifier());
+    key->literal = Data(std::move(name));
+    return NodePtr(std::move(key));
   }
 
   std::string_view text_;
@@ -491,7 +450,7 @@ class Parser {
   const std::set<std::string>& variables_;
   std::set<std::string, std::less<>>& used_;
   std::size_t at_ = 0;
-  int depth_ = 0;
+  int depth_ = 0;                   // of the recursion, which the input controls
   std::vector<std::string> bound_;  // variables of the enclosing macros
 };
 
