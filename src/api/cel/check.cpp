@@ -59,11 +59,8 @@ class Checker {
     }
     if (!out.size) out.size = size_at(out.path);
     if (!out.size && is_scalar(*out.type)) out.size = Range::exactly(1);
-    if (!out.path.empty()) {
-      std::vector<std::string> items = out.path;
-      items.emplace_back("@items");
-      out.item = size_at(items).value_or(Range::unknown());
-    }
+    if (!out.path.empty())
+      out.item = size_at(child_path(out.path, "@items")).value_or(Range::unknown());
     return out;
   }
 
@@ -134,10 +131,7 @@ class Checker {
     return error_at(text_, n.at, reason);
   }
   static ExprInfo make_info(TypePtr type, Range cost) {
-    ExprInfo out;
-    out.type = std::move(type);
-    out.cost = cost;
-    return out;
+    return {.type = std::move(type), .cost = cost};
   }
   static ExprInfo make_info(Kind kind, Range cost) { return make_info(plain_type(kind), cost); }
 
@@ -337,10 +331,7 @@ class Checker {
   }
 
   static TypePtr container_type(Kind kind, std::vector<TypePtr> inner) {
-    auto out = std::make_shared<Type>();
-    out->kind = kind;
-    out->inner = std::move(inner);
-    return out;
+    return std::make_shared<Type>(Type{.kind = kind, .inner = std::move(inner)});
   }
 
   // Apply configurations and patches: their fields are checked when they are applied.
@@ -398,9 +389,7 @@ class Checker {
     push_variables(n, range);
     std::vector<ExprInfo> bodies;
     for (std::size_t i = 1; i < n.children.size(); ++i) {
-      auto body = run(*n.children[i]);
-      if (!body) return body;
-      bodies.push_back(std::move(*body));
+      SKIFF_TRY(bodies.emplace_back(), run(*n.children[i]));
     }
     locals_.resize(before);
     const bool condition_first = n.text == "filter" || bodies.size() == 2;
@@ -515,10 +504,8 @@ class Checker {
     locals_.pop_back();
     if (!body) return body;
     const Range found = range.cost + Range::exactly(2 + kListCost) + body->cost;
-    ExprInfo out;
-    out.cost = range.cost + Range::exactly(1) + (found | Range::exactly(1));
-    out.type = n.text == "optFlatMap" ? body->type : optional_type(body->type);
-    return out;
+    return make_info(n.text == "optFlatMap" ? body->type : optional_type(body->type),
+                     range.cost + Range::exactly(1) + (found | Range::exactly(1)));
   }
 
   std::string_view text_;

@@ -22,11 +22,8 @@ constexpr std::uint64_t kMaxEntries = 32;
 constexpr std::uint64_t kMaxCost = 1'000'000;
 
 TypePtr sized(TypeKind kind, std::uint64_t max_size, std::vector<TypePtr> inner = {}) {
-  auto out = std::make_shared<cel::Type>();
-  out->kind = kind;
-  out->max_size = max_size;
-  out->inner = std::move(inner);
-  return out;
+  return std::make_shared<cel::Type>(
+      cel::Type{.kind = kind, .inner = std::move(inner), .max_size = max_size});
 }
 
 TypePtr by_domain(const TypePtr& value) {
@@ -38,12 +35,8 @@ TypePtr by_domain(const TypePtr& value) {
 
 const cel::Variables& variables() {
   static const cel::Variables all = [] {
-    auto quantity = std::make_shared<cel::Type>();
-    quantity->kind = TypeKind::object;
-    quantity->name = "kubernetes.Quantity";
-    auto device = std::make_shared<cel::Type>();
-    device->kind = TypeKind::object;
-    device->name = "kubernetes.DRADevice";
+    auto quantity = std::make_shared<cel::Type>(cel::Type{TypeKind::object, "kubernetes.Quantity"});
+    auto device = std::make_shared<cel::Type>(cel::Type{TypeKind::object, "kubernetes.DRADevice"});
     device->fields = {{"driver", sized(TypeKind::string, kMaxDomainLength)},
                       {"allowMultipleAllocations", sized(TypeKind::boolean, 1)},
                       {"attributes", by_domain(sized(TypeKind::dyn, kMaxValueLength))},

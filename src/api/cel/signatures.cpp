@@ -69,9 +69,7 @@ class Reader {
     const auto* known = std::find_if(std::begin(kTypeKeywords), std::end(kTypeKeywords),
                                      [&](const TypeKeyword& n) { return n.keyword == keyword; });
     SKIFF_ASSERT(known != std::end(kTypeKeywords), "a signature with an unknown type");
-    auto out = std::make_shared<Type>();
-    out->kind = known->kind;
-    out->name = known->name;
+    auto out = std::make_shared<Type>(Type{known->kind, std::string(known->name)});
     if (rest_.starts_with('(')) type_list(out->inner);
     return out;
   }

@@ -19,11 +19,7 @@ constexpr std::uint64_t kMaxTimeBytes = 32;  // the longest durations and dates 
 constexpr std::uint64_t kDateBytes = 12;
 
 std::shared_ptr<Type> bounded_type(Kind kind, std::uint64_t max_size, std::uint64_t min_bytes) {
-  auto out = std::make_shared<Type>();
-  out->kind = kind;
-  out->max_size = max_size;
-  out->min_bytes = min_bytes;
-  return out;
+  return std::make_shared<Type>(Type{.kind = kind, .max_size = max_size, .min_bytes = min_bytes});
 }
 
 std::optional<std::uint64_t> limit(const Value& schema, std::string_view name) {
@@ -165,9 +161,7 @@ TypePtr struct_type(const api::Type& type) {
   static thread_local std::unordered_map<const api::Type*, TypePtr> known;
   if (const auto at = known.find(&type); at != known.end()) return at->second;
   known.emplace(&type, plain_type(Kind::dyn));
-  auto out = std::make_shared<Type>();
-  out->kind = Kind::object;
-  out->name = type.name;
+  auto out = std::make_shared<Type>(Type{.kind = Kind::object, .name = std::string(type.name)});
   for (const Field& f : type.fields) {
     TypePtr field;
     if (f.kind == api::Kind::list || f.kind == api::Kind::map) {
@@ -203,17 +197,10 @@ std::string Type::text() const {
   return out + ')';
 }
 
-TypePtr plain_type(Kind kind) {
-  auto out = std::make_shared<Type>();
-  out->kind = kind;
-  return out;
-}
+TypePtr plain_type(Kind kind) { return std::make_shared<Type>(Type{.kind = kind}); }
 
 TypePtr optional_type(TypePtr inner) {
-  auto out = std::make_shared<Type>();
-  out->kind = Kind::optional;
-  out->inner.push_back(std::move(inner));
-  return out;
+  return std::make_shared<Type>(Type{.kind = Kind::optional, .inner = {std::move(inner)}});
 }
 
 TypePtr type_of_schema(const Value& schema, bool root) {
