@@ -72,4 +72,50 @@ bool charge_pairs(EvalContext& context, const std::vector<Data>& items);
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys);
 inline Error evaluation_error(std::string reason) { return {Code::bad_request, std::move(reason)}; }
 
+template <Opaque::Kind kind>
+struct OpaqueOf {
+  const Opaque& value;
+  const Opaque* operator->() const { return &value; }
+};
+
+// The parameter types of typed(): an alternative of Data, any Data, the items of a list, OpaqueOf.
+template <class T>
+struct Parameter {
+  static bool accepts(const Data& d) { return d.is<T>(); }
+  static const T& from(const Data& d) { return *d.get<T>(); }
+};
+template <>
+struct Parameter<Data> {
+  static bool accepts(const Data&) { return true; }
+  static const Data& from(const Data& d) { return d; }
+};
+template <>
+struct Parameter<std::vector<Data>> {
+  static bool accepts(const Data& d) { return is_list(d); }
+  static std::vector<Data> from(const Data& d) { return items_of(d); }
+};
+template <Opaque::Kind kind>
+struct Parameter<OpaqueOf<kind>> {
+  static bool accepts(const Data& d) { return opaque_of(d, kind) != nullptr; }
+  static OpaqueOf<kind> from(const Data& d) { return {*opaque_of(d, kind)}; }
+};
+
+template <class... T, std::size_t... i>
+Result<Data> call_typed(Result<Data> (*f)(EvalContext&, T...), EvalContext& context, Arguments a,
+                        std::index_sequence<i...>) {
+  if (!(Parameter<std::decay_t<T>>::accepts(a[i]) && ...)) return no_overload();
+  return f(context, Parameter<std::decay_t<T>>::from(a[i])...);
+}
+template <class... T>
+constexpr auto parameter_indexes(Result<Data> (*)(EvalContext&, T...)) {
+  return std::index_sequence_for<T...>();
+}
+
+// Makes a Function of `f`, which has one parameter for each argument. Arguments of other types fail
+// with no_overload().
+template <auto f>
+Result<Data> typed(EvalContext& context, Arguments a) {
+  return call_typed(f, context, a, parameter_indexes(f));
+}
+
 }  // namespace skiff::api::cel

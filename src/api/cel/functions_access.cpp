@@ -5,14 +5,14 @@
 namespace skiff::api::cel {
 namespace {
 
+using AuthorizerCheck = OpaqueOf<Opaque::Kind::authorizer>;
+using Decision = OpaqueOf<Opaque::Kind::decision>;
+
 // Returns the authorizer check with one more attribute set.
 template <const char* part>
-Result<Data> with(EvalContext&, Arguments a) {
-  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
-  const auto* text = a[1].get<std::string>();
-  if (!authorizer || !text) return no_overload();
-  Opaque next = *authorizer;
-  next.parts[part] = *text;
+Result<Data> with(EvalContext&, AuthorizerCheck authorizer, const std::string& text) {
+  Opaque next = authorizer.value;
+  next.parts[part] = text;
   return make_opaque(std::move(next));
 }
 
@@ -25,20 +25,16 @@ constexpr char kPath[] = "path";
 constexpr char kFieldSelector[] = "fieldSelector";
 constexpr char kLabelSelector[] = "labelSelector";
 
-Result<Data> service_account(EvalContext&, Arguments a) {
-  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
-  const auto* ns = a[1].get<std::string>();
-  const auto* name = a[2].get<std::string>();
-  if (!authorizer || !ns || !name) return no_overload();
-  Opaque next = *authorizer;
-  next.parts["user"] = "system:serviceaccount:" + *ns + ":" + *name;
+Result<Data> service_account(EvalContext&, AuthorizerCheck authorizer, const std::string& ns,
+                             const std::string& name) {
+  Opaque next = authorizer.value;
+  next.parts["user"] = "system:serviceaccount:" + ns + ":" + name;
   return make_opaque(std::move(next));
 }
 
-Result<Data> check_access(EvalContext& context, Arguments a) {
-  const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
-  const auto* verb = a[1].get<std::string>();
-  if (!authorizer || !verb || !context.bindings.authorizer) return no_overload();
+Result<Data> check_access(EvalContext& context, AuthorizerCheck authorizer,
+                          const std::string& verb) {
+  if (!context.bindings.authorizer) return no_overload();
   // Upstream charges a cost of 350,000 per authorizer check.
   constexpr std::size_t kCheckCost = 350'000;
   if (!context.deduct(kCheckCost)) return cost_limit_error();
@@ -47,7 +43,7 @@ Result<Data> check_access(EvalContext& context, Arguments a) {
     return at == authorizer->parts.end() ? std::string() : at->second;
   };
   AccessRequest request;
-  request.verb = *verb;
+  request.verb = verb;
   request.path = part(kPath);
   request.group = part(kGroup);
   request.resource = part(kResource);
@@ -61,37 +57,26 @@ Result<Data> check_access(EvalContext& context, Arguments a) {
   return make_opaque({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
 }
 
-Result<Data> allowed(EvalContext&, Arguments a) {
-  const Opaque* decision = opaque_of(a[0], Opaque::Kind::decision);
-  if (!decision) return no_overload();
-  return Data(decision->text == "allowed");
-}
+Result<Data> allowed(EvalContext&, Decision decision) { return Data(decision->text == "allowed"); }
 
-Result<Data> empty_decision_text(EvalContext&, Arguments a) {
-  if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
-  return Data(std::string());
-}
-
-Result<Data> errored(EvalContext&, Arguments a) {
-  if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
-  return Data(false);
-}
+Result<Data> empty_decision_text(EvalContext&, Decision) { return Data(std::string()); }
+Result<Data> errored(EvalContext&, Decision) { return Data(false); }
 
 constexpr FunctionEntry kAccessTable[] = {
-    {"group", with<kGroup>, "authorizer.(string) groupcheck"},
-    {"resource", with<kResource>, "groupcheck.(string) resourcecheck"},
-    {"subresource", with<kSubresource>, "resourcecheck.(string) resourcecheck"},
-    {"namespace", with<kNamespace>, "resourcecheck.(string) resourcecheck"},
-    {"name", with<kName>, "resourcecheck.(string) resourcecheck"},
-    {"path", with<kPath>, "authorizer.(string) pathcheck"},
-    {"fieldSelector", with<kFieldSelector>, "resourcecheck.(string) resourcecheck"},
-    {"labelSelector", with<kLabelSelector>, "resourcecheck.(string) resourcecheck"},
-    {"serviceAccount", service_account, "authorizer.(string, string) authorizer"},
-    {"check", check_access, "pathcheck.(string) decision;resourcecheck.(string) decision"},
-    {"allowed", allowed, "decision.() bool"},
-    {"reason", empty_decision_text, "decision.() string"},
-    {"error", empty_decision_text, "decision.() string"},
-    {"errored", errored, "decision.() bool"},
+    {"group", typed<with<kGroup>>, "authorizer.(string) groupcheck"},
+    {"resource", typed<with<kResource>>, "groupcheck.(string) resourcecheck"},
+    {"subresource", typed<with<kSubresource>>, "resourcecheck.(string) resourcecheck"},
+    {"namespace", typed<with<kNamespace>>, "resourcecheck.(string) resourcecheck"},
+    {"name", typed<with<kName>>, "resourcecheck.(string) resourcecheck"},
+    {"path", typed<with<kPath>>, "authorizer.(string) pathcheck"},
+    {"fieldSelector", typed<with<kFieldSelector>>, "resourcecheck.(string) resourcecheck"},
+    {"labelSelector", typed<with<kLabelSelector>>, "resourcecheck.(string) resourcecheck"},
+    {"serviceAccount", typed<service_account>, "authorizer.(string, string) authorizer"},
+    {"check", typed<check_access>, "pathcheck.(string) decision;resourcecheck.(string) decision"},
+    {"allowed", typed<allowed>, "decision.() bool"},
+    {"reason", typed<empty_decision_text>, "decision.() string"},
+    {"error", typed<empty_decision_text>, "decision.() string"},
+    {"errored", typed<errored>, "decision.() bool"},
 };
 
 }  // namespace

@@ -24,9 +24,7 @@ Result<Data> list_index_of(EvalContext& context, Arguments a) {
   return Data(found);
 }
 
-Result<Data> is_sorted(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
-  const std::vector<Data> items = items_of(a[0]);
+Result<Data> is_sorted(EvalContext& context, const std::vector<Data>& items) {
   context.charge_cost(items.size());
   for (std::size_t i = 1; i < items.size(); ++i) {
     const auto order = compare(items[i - 1], items[i]);
@@ -36,11 +34,10 @@ Result<Data> is_sorted(EvalContext& context, Arguments a) {
   return Data(true);
 }
 
-Result<Data> sum(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
+Result<Data> sum(EvalContext& context, const std::vector<Data>& items) {
   const Function plus = find_function("+", false, 2);
   std::optional<Data> total;
-  for (const Data& d : items_of(a[0])) {
+  for (const Data& d : items) {
     if (!context.charge_cost(1)) break;
     if (!total) {
       total = d;
@@ -69,9 +66,7 @@ Result<Data> min_or_max(EvalContext& context, Arguments a) {
   return best;
 }
 
-Result<Data> distinct(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
-  const std::vector<Data> items = items_of(a[0]);
+Result<Data> distinct(EvalContext& context, const std::vector<Data>& items) {
   if (!charge_pairs(context, items)) return cost_limit_error();
   std::vector<Data> out;
   for (const Data& d : items) {
@@ -104,28 +99,23 @@ Result<Data> flatten(EvalContext& context, Arguments a) {
   return make_list(std::move(out));
 }
 
-Result<Data> range(EvalContext& context, Arguments a) {
-  const auto* end = a[0].get<std::int64_t>();
-  if (!end) return no_overload();
-  if (*end > 0 && !context.charge_cost(clamp_size(*end))) return cost_limit_error();
+Result<Data> range(EvalContext& context, std::int64_t end) {
+  if (end > 0 && !context.charge_cost(clamp_size(end))) return cost_limit_error();
   std::vector<Data> out;
-  for (std::int64_t i = 0; i < *end; ++i) out.emplace_back(i);
+  for (std::int64_t i = 0; i < end; ++i) out.emplace_back(i);
   return make_list(std::move(out));
 }
 
 template <bool last>
-Result<Data> first_or_last(EvalContext&, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
-  std::vector<Data> items = items_of(a[0]);
+Result<Data> first_or_last(EvalContext&, std::vector<Data> items) {
   if (items.empty()) return Data(Optional{});
   return make_optional(std::move(last ? items.back() : items.front()));
 }
 
 // Returns the present values of a list of optionals.
-Result<Data> unwrap(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
+Result<Data> unwrap(EvalContext& context, const std::vector<Data>& items) {
   std::vector<Data> out;
-  for (const Data& d : items_of(a[0])) {
+  for (const Data& d : items) {
     const auto* o = d.get<Optional>();
     if (!o) return no_overload();
     if (!context.charge_cost(1)) return cost_limit_error();
@@ -134,21 +124,16 @@ Result<Data> unwrap(EvalContext& context, Arguments a) {
   return make_list(std::move(out));
 }
 
-Result<Data> slice(EvalContext&, Arguments a) {
-  const auto* from = a[1].get<std::int64_t>();
-  const auto* to = a[2].get<std::int64_t>();
-  if (!is_list(a[0]) || !from || !to) return no_overload();
-  const std::vector<Data> items = items_of(a[0]);
-  if (*from < 0 || *to < *from || *to > static_cast<std::int64_t>(items.size())) {
+Result<Data> slice(EvalContext&, const std::vector<Data>& items, std::int64_t from,
+                   std::int64_t to) {
+  if (from < 0 || to < from || to > static_cast<std::int64_t>(items.size())) {
     return evaluation_error(
-        fmt::format("cannot slice({}, {}), list is length {}", *from, *to, items.size()));
+        fmt::format("cannot slice({}, {}), list is length {}", from, to, items.size()));
   }
-  return make_list({items.begin() + *from, items.begin() + *to});
+  return make_list({items.begin() + from, items.begin() + to});
 }
 
-Result<Data> sort(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
-  std::vector<Data> items = items_of(a[0]);
+Result<Data> sort(EvalContext& context, std::vector<Data> items) {
   if (!charge_pairs(context, items)) return cost_limit_error();
   SKIFF_TRY(std::vector<Data> sorted, sorted_by(items, items));
   return make_list(std::move(sorted));
@@ -176,10 +161,8 @@ Result<Data> sets_equivalent(EvalContext& context, Arguments a) {
   return Data(forward && backward);
 }
 
-Result<Data> sets_intersects(EvalContext& context, Arguments a) {
-  if (!is_list(a[0]) || !is_list(a[1])) return no_overload();
-  const std::vector<Data> x = items_of(a[0]);
-  const std::vector<Data> y = items_of(a[1]);
+Result<Data> sets_intersects(EvalContext& context, const std::vector<Data>& x,
+                             const std::vector<Data>& y) {
   if (!context.charge_cost(clamp_product(x.size(), y.size()))) return cost_limit_error();
   return Data(std::ranges::any_of(x, [&](const Data& d) {
     return std::ranges::any_of(y, [&](const Data& e) { return equal(d, e); });
@@ -197,23 +180,15 @@ Result<Data> optional_of_non_zero(EvalContext&, Arguments a) {
   return zero ? Data(Optional{}) : make_optional(a[0]);
 }
 
-Result<Data> has_value(EvalContext&, Arguments a) {
-  const auto* o = a[0].get<Optional>();
-  if (!o) return no_overload();
-  return Data(o->value != nullptr);
+Result<Data> has_value(EvalContext&, const Optional& o) { return Data(o.value != nullptr); }
+
+Result<Data> value(EvalContext&, const Optional& o) {
+  if (!o.value) return evaluation_error("optional.none() dereference");
+  return *o.value;
 }
 
-Result<Data> value(EvalContext&, Arguments a) {
-  const auto* o = a[0].get<Optional>();
-  if (!o) return no_overload();
-  if (!o->value) return evaluation_error("optional.none() dereference");
-  return *o->value;
-}
-
-Result<Data> or_value(EvalContext&, Arguments a) {
-  const auto* o = a[0].get<Optional>();
-  if (!o) return no_overload();
-  return o->value ? *o->value : a[1];
+Result<Data> or_value(EvalContext&, const Optional& o, const Data& other) {
+  return o.value ? *o.value : other;
 }
 
 Result<Data> or_(EvalContext&, Arguments a) {
@@ -223,10 +198,8 @@ Result<Data> or_(EvalContext&, Arguments a) {
 }
 
 template <double (*f)(double)>
-Result<Data> rounded(EvalContext&, Arguments a) {
-  const auto* d = a[0].get<double>();
-  if (!d) return no_overload();
-  return Data(f(*d));
+Result<Data> rounded(EvalContext&, double d) {
+  return Data(f(d));
 }
 
 Result<Data> absolute(EvalContext&, Arguments a) {
@@ -243,35 +216,35 @@ constexpr FunctionEntry kListTable[] = {
      "string.(string) int;string.(string, int) int;list(A).(A) int"},
     {"lastIndexOf", list_index_of<true>,
      "string.(string) int;string.(string, int) int;list(A).(A) int"},
-    {"isSorted", is_sorted, "list(A).() bool"},
-    {"sum", sum, "list(A).() A"},
+    {"isSorted", typed<is_sorted>, "list(A).() bool"},
+    {"sum", typed<sum>, "list(A).() A"},
     {"min", min_or_max<false>, "list(A).() A"},
     {"max", min_or_max<true>, "list(A).() A"},
-    {"distinct", distinct, "list(A).() list(A)"},
+    {"distinct", typed<distinct>, "list(A).() list(A)"},
     {"flatten", flatten, "list(list(A)).() list(A);list(dyn).(int) list(dyn)"},
-    {"lists.range", range, "(int) list(int)"},
-    {"first", first_or_last<false>, "list(A).() optional(A)"},
-    {"last", first_or_last<true>, "list(A).() optional(A)"},
-    {"slice", slice, "list(A).(int, int) list(A)"},
-    {"sort", sort, "list(A).() list(A)"},
+    {"lists.range", typed<range>, "(int) list(int)"},
+    {"first", typed<first_or_last<false>>, "list(A).() optional(A)"},
+    {"last", typed<first_or_last<true>>, "list(A).() optional(A)"},
+    {"slice", typed<slice>, "list(A).(int, int) list(A)"},
+    {"sort", typed<sort>, "list(A).() list(A)"},
     {"sets.contains", sets_contains, "(list(A), list(A)) bool"},
     {"sets.equivalent", sets_equivalent, "(list(A), list(A)) bool"},
-    {"sets.intersects", sets_intersects, "(list(A), list(A)) bool"},
+    {"sets.intersects", typed<sets_intersects>, "(list(A), list(A)) bool"},
     {"optional.of", optional_of, "(A) optional(A)"},
     {"optional.none", optional_none, "() optional(A)"},
     {"optional.ofNonZeroValue", optional_of_non_zero, "(A) optional(A)"},
-    {"optional.unwrap", unwrap, "(list(optional(A))) list(A)"},
-    {"unwrapOpt", unwrap, "list(optional(A)).() list(A)"},
-    {"hasValue", has_value, "optional(A).() bool"},
-    {"value", value, "optional(A).() A"},
-    {"orValue", or_value, "optional(A).(A) A"},
+    {"optional.unwrap", typed<unwrap>, "(list(optional(A))) list(A)"},
+    {"unwrapOpt", typed<unwrap>, "list(optional(A)).() list(A)"},
+    {"hasValue", typed<has_value>, "optional(A).() bool"},
+    {"value", typed<value>, "optional(A).() A"},
+    {"orValue", typed<or_value>, "optional(A).(A) A"},
     {"or", or_, "optional(A).(optional(A)) optional(A)"},
     {"math.greatest", min_or_max<true>, "(A) dyn;(A, A) A;(A, A, A) A", "", 16},
     {"math.least", min_or_max<false>, "(A) dyn;(A, A) A;(A, A, A) A", "", 16},
-    {"math.ceil", rounded<std::ceil>, "(double) double"},
-    {"math.floor", rounded<std::floor>, "(double) double"},
-    {"math.round", rounded<std::round>, "(double) double"},
-    {"math.trunc", rounded<std::trunc>, "(double) double"},
+    {"math.ceil", typed<rounded<std::ceil>>, "(double) double"},
+    {"math.floor", typed<rounded<std::floor>>, "(double) double"},
+    {"math.round", typed<rounded<std::round>>, "(double) double"},
+    {"math.trunc", typed<rounded<std::trunc>>, "(double) double"},
     {"math.abs", absolute, "(int) int;(double) double"},
 };
 

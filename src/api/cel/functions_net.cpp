@@ -19,17 +19,13 @@ Data make_quantity(const Quantity& q) {
   return make_opaque({Opaque::Kind::quantity, q.to_string(), {}});
 }
 
-Result<Data> quantity(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  SKIFF_TRY(const Quantity q, Quantity::parse(*s));
+Result<Data> quantity(EvalContext&, const std::string& s) {
+  SKIFF_TRY(const Quantity q, Quantity::parse(s));
   return make_quantity(q);
 }
 
-Result<Data> is_quantity(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(Quantity::parse(*s).has_value());
+Result<Data> is_quantity(EvalContext&, const std::string& s) {
+  return Data(Quantity::parse(s).has_value());
 }
 
 Result<Data> sign(EvalContext&, Arguments a) {
@@ -150,9 +146,7 @@ Result<Data> is_semver(EvalContext&, Arguments a) {
 }
 
 template <int index>
-Result<Data> version_number(EvalContext&, Arguments a) {
-  const Opaque* t = opaque_of(a[0], Opaque::Kind::semver);
-  if (!t) return no_overload();
+Result<Data> version_number(EvalContext&, OpaqueOf<Opaque::Kind::semver> t) {
   SKIFF_TRY(const Version version, checked_version(t->text));
   return Data(version.numbers[index]);
 }
@@ -208,10 +202,8 @@ Result<Data> ip(EvalContext&, Arguments a) {
   return make_opaque({Opaque::Kind::ip, address->to_string(), {}});
 }
 
-Result<Data> is_ip(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(parse_address(*s).has_value());
+Result<Data> is_ip(EvalContext&, const std::string& s) {
+  return Data(parse_address(s).has_value());
 }
 
 Result<Data> is_canonical(EvalContext& context, Arguments a) {
@@ -221,9 +213,7 @@ Result<Data> is_canonical(EvalContext& context, Arguments a) {
   return Data(parse_address(*s)->to_string() == *s);
 }
 
-Result<Data> family(EvalContext&, Arguments a) {
-  const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
-  if (!t) return no_overload();
+Result<Data> family(EvalContext&, OpaqueOf<Opaque::Kind::ip> t) {
   return Data(std::int64_t{parse_address(t->text)->v6 ? 6 : 4});
 }
 
@@ -245,9 +235,7 @@ AddressScope address_scope(const IpAddress& a) {
 }
 
 template <AddressScope expected>
-Result<Data> has_scope(EvalContext&, Arguments a) {
-  const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
-  if (!t) return no_overload();
+Result<Data> has_scope(EvalContext&, OpaqueOf<Opaque::Kind::ip> t) {
   const IpAddress address = *parse_address(t->text);
   const bool multicast =
       !address.v6 ? (address.bytes[0] & 0xf0U) == 0xe0 : address.bytes[0] == 0xff;
@@ -256,19 +244,13 @@ Result<Data> has_scope(EvalContext&, Arguments a) {
   return Data(address_scope(address) == expected);
 }
 
-Result<Data> cidr(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  if (!parse_cidr(*s))
-    return evaluation_error("network address parse error during conversion from string: " + *s);
-  return make_opaque({Opaque::Kind::cidr, *s, {}});
+Result<Data> cidr(EvalContext&, const std::string& s) {
+  if (!parse_cidr(s))
+    return evaluation_error("network address parse error during conversion from string: " + s);
+  return make_opaque({Opaque::Kind::cidr, s, {}});
 }
 
-Result<Data> is_cidr(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(parse_cidr(*s).has_value());
-}
+Result<Data> is_cidr(EvalContext&, const std::string& s) { return Data(parse_cidr(s).has_value()); }
 
 std::string string_or_opaque_text(const Data& d, Opaque::Kind kind) {
   if (const auto* s = d.get<std::string>()) return *s;
@@ -291,15 +273,11 @@ Result<Data> contains_cidr(EvalContext&, Arguments a) {
   return Data(outer.length <= inner->length && outer.contains(inner->address));
 }
 
-Result<Data> prefix_length(EvalContext&, Arguments a) {
-  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
-  if (!range) return no_overload();
+Result<Data> prefix_length(EvalContext&, OpaqueOf<Opaque::Kind::cidr> range) {
   return Data(std::int64_t{parse_cidr(range->text)->length});
 }
 
-Result<Data> masked(EvalContext&, Arguments a) {
-  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
-  if (!range) return no_overload();
+Result<Data> masked(EvalContext&, OpaqueOf<Opaque::Kind::cidr> range) {
   return make_opaque({Opaque::Kind::cidr, network_of(*parse_cidr(range->text)).to_string(), {}});
 }
 
@@ -331,24 +309,16 @@ std::optional<Opaque> parse_url(const std::string& text) {
   return out;
 }
 
-Result<Data> url(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  auto parsed = parse_url(*s);
-  if (!parsed) return evaluation_error("URL parse error during conversion from string: " + *s);
+Result<Data> url(EvalContext&, const std::string& s) {
+  auto parsed = parse_url(s);
+  if (!parsed) return evaluation_error("URL parse error during conversion from string: " + s);
   return make_opaque(std::move(*parsed));
 }
 
-Result<Data> is_url(EvalContext&, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(parse_url(*s).has_value());
-}
+Result<Data> is_url(EvalContext&, const std::string& s) { return Data(parse_url(s).has_value()); }
 
 template <const char* part>
-Result<Data> url_part(EvalContext&, Arguments a) {
-  const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
-  if (!t) return no_overload();
+Result<Data> url_part(EvalContext&, OpaqueOf<Opaque::Kind::url> t) {
   const auto at = t->parts.find(part);
   return Data(at == t->parts.end() ? std::string() : at->second);
 }
@@ -359,9 +329,7 @@ constexpr char kPort[] = "port";
 constexpr char kUrlPath[] = "path";
 
 // Returns a map of lists, because a name may be repeated.
-Result<Data> url_query(EvalContext&, Arguments a) {
-  const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
-  if (!t) return no_overload();
+Result<Data> url_query(EvalContext&, OpaqueOf<Opaque::Kind::url> t) {
   const auto at = t->parts.find("query");
   std::map<std::string, std::vector<Data>> found;
   std::string_view rest = at == t->parts.end() ? std::string_view() : at->second;
@@ -377,8 +345,8 @@ Result<Data> url_query(EvalContext&, Arguments a) {
 }
 
 constexpr FunctionEntry kNetTable[] = {
-    {"quantity", quantity, "(string) quantity"},
-    {"isQuantity", is_quantity, "(string) bool"},
+    {"quantity", typed<quantity>, "(string) quantity"},
+    {"isQuantity", typed<is_quantity>, "(string) bool"},
     {"sign", sign, "quantity.() int"},
     {"isInteger", is_integer, "quantity.() bool"},
     {"asInteger", as_integer, "quantity.() int"},
@@ -390,32 +358,32 @@ constexpr FunctionEntry kNetTable[] = {
     {"isGreaterThan", is_greater_than, "T.(T) bool", "quantity semver"},
     {"semver", semver, "(string) semver;(string, bool) semver"},
     {"isSemver", is_semver, "(string) bool;(string, bool) bool"},
-    {"major", version_number<0>, "semver.() int"},
-    {"minor", version_number<1>, "semver.() int"},
-    {"patch", version_number<2>, "semver.() int"},
+    {"major", typed<version_number<0>>, "semver.() int"},
+    {"minor", typed<version_number<1>>, "semver.() int"},
+    {"patch", typed<version_number<2>>, "semver.() int"},
     {"ip", ip, "(string) ip;cidr.() ip"},
-    {"isIP", is_ip, "(string) bool"},
+    {"isIP", typed<is_ip>, "(string) bool"},
     {"ip.isCanonical", is_canonical, "(string) bool"},
-    {"family", family, "ip.() int"},
-    {"isUnspecified", has_scope<AddressScope::unspecified>, "ip.() bool"},
-    {"isLoopback", has_scope<AddressScope::loopback>, "ip.() bool"},
-    {"isLinkLocalMulticast", has_scope<AddressScope::link_multicast>, "ip.() bool"},
-    {"isLinkLocalUnicast", has_scope<AddressScope::link_unicast>, "ip.() bool"},
-    {"isGlobalUnicast", has_scope<AddressScope::global>, "ip.() bool"},
-    {"cidr", cidr, "(string) cidr"},
-    {"isCIDR", is_cidr, "(string) bool"},
+    {"family", typed<family>, "ip.() int"},
+    {"isUnspecified", typed<has_scope<AddressScope::unspecified>>, "ip.() bool"},
+    {"isLoopback", typed<has_scope<AddressScope::loopback>>, "ip.() bool"},
+    {"isLinkLocalMulticast", typed<has_scope<AddressScope::link_multicast>>, "ip.() bool"},
+    {"isLinkLocalUnicast", typed<has_scope<AddressScope::link_unicast>>, "ip.() bool"},
+    {"isGlobalUnicast", typed<has_scope<AddressScope::global>>, "ip.() bool"},
+    {"cidr", typed<cidr>, "(string) cidr"},
+    {"isCIDR", typed<is_cidr>, "(string) bool"},
     {"containsIP", contains_ip, "cidr.(ip) bool;cidr.(string) bool"},
     {"containsCIDR", contains_cidr, "cidr.(cidr) bool;cidr.(string) bool"},
-    {"prefixLength", prefix_length, "cidr.() int"},
-    {"masked", masked, "cidr.() cidr"},
-    {"url", url, "(string) url"},
-    {"isURL", is_url, "(string) bool"},
-    {"getScheme", url_part<kScheme>, "url.() string"},
-    {"getHost", url_part<kHost>, "url.() string"},
-    {"getHostname", url_part<kHostname>, "url.() string"},
-    {"getPort", url_part<kPort>, "url.() string"},
-    {"getEscapedPath", url_part<kUrlPath>, "url.() string"},
-    {"getQuery", url_query, "url.() map(string, list(string))"},
+    {"prefixLength", typed<prefix_length>, "cidr.() int"},
+    {"masked", typed<masked>, "cidr.() cidr"},
+    {"url", typed<url>, "(string) url"},
+    {"isURL", typed<is_url>, "(string) bool"},
+    {"getScheme", typed<url_part<kScheme>>, "url.() string"},
+    {"getHost", typed<url_part<kHost>>, "url.() string"},
+    {"getHostname", typed<url_part<kHostname>>, "url.() string"},
+    {"getPort", typed<url_part<kPort>>, "url.() string"},
+    {"getEscapedPath", typed<url_part<kUrlPath>>, "url.() string"},
+    {"getQuery", typed<url_query>, "url.() map(string, list(string))"},
 };
 
 }  // namespace

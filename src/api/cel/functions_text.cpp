@@ -33,12 +33,9 @@ void charge_search(const std::string& text, const std::string& part) {
 constexpr std::size_t kPieceWork = 2 * WorkMeter::kPerCostUnit;
 
 template <bool (*test)(const std::string&, const std::string&)>
-Result<Data> text_test(EvalContext& context, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  const Text t = a[1].get<std::string>();
-  if (!s || !t) return no_overload();
-  if (!context.charge_cost(s->size() / 10)) return cost_limit_error();
-  return Data(test(*s, *t));
+Result<Data> text_test(EvalContext& context, const std::string& s, const std::string& t) {
+  if (!context.charge_cost(s.size() / 10)) return cost_limit_error();
+  return Data(test(s, t));
 }
 bool contains_substring(const std::string& s, const std::string& t) {
   charge_search(s, t);
@@ -120,16 +117,13 @@ Result<Data> regex_find_all(EvalContext& context, Arguments a) {
   return make_list(std::move(found));
 }
 
-Result<Data> char_at(EvalContext&, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  const auto* i = a[1].get<std::int64_t>();
-  if (!s || !i) return no_overload();
-  const auto at = character_offsets(*s);
-  if (*i < 0 || clamp_size(*i) >= at.size()) {
-    return evaluation_error(fmt::format("index out of range: {}", *i));
+Result<Data> char_at(EvalContext&, const std::string& s, std::int64_t i) {
+  const auto at = character_offsets(s);
+  if (i < 0 || clamp_size(i) >= at.size()) {
+    return evaluation_error(fmt::format("index out of range: {}", i));
   }
-  const auto n = clamp_size(*i);
-  return Data(n + 1 < at.size() ? s->substr(at[n], at[n + 1] - at[n]) : std::string());
+  const auto n = clamp_size(i);
+  return Data(n + 1 < at.size() ? s.substr(at[n], at[n + 1] - at[n]) : std::string());
 }
 
 template <bool last>
@@ -154,16 +148,12 @@ Result<Data> index_of(EvalContext&, Arguments a) {
 }
 
 template <std::string (*change)(std::string_view)>
-Result<Data> ascii_case(EvalContext&, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(change(*s));
+Result<Data> ascii_case(EvalContext&, const std::string& s) {
+  return Data(change(s));
 }
 
-Result<Data> trim(EvalContext&, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  return Data(std::string(skiff::trim(*s, " \t\n\v\f\r")));
+Result<Data> trim(EvalContext&, const std::string& s) {
+  return Data(std::string(skiff::trim(s, " \t\n\v\f\r")));
 }
 
 Result<Data> replace(EvalContext& context, Arguments a) {
@@ -262,31 +252,28 @@ Result<Data> reverse(EvalContext&, Arguments a) {
 }
 
 // "%s has %d of %.2f".format([...])
-Result<Data> format(EvalContext& context, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  if (!s || !is_list(a[1])) return no_overload();
-  const std::vector<Data> values = items_of(a[1]);
+Result<Data> format(EvalContext& context, const std::string& s, const std::vector<Data>& values) {
   std::string out;
   std::size_t next = 0;
-  for (std::size_t i = 0; i < s->size(); ++i) {
-    if ((*s)[i] != '%') {
-      out += (*s)[i];
+  for (std::size_t i = 0; i < s.size(); ++i) {
+    if (s[i] != '%') {
+      out += s[i];
       continue;
     }
-    if (++i == s->size()) return evaluation_error("unexpected end of string");
-    if ((*s)[i] == '%') {
+    if (++i == s.size()) return evaluation_error("unexpected end of string");
+    if (s[i] == '%') {
       out += '%';
       continue;
     }
     int precision = 6;
-    if ((*s)[i] == '.') {
-      for (precision = 0, ++i; i < s->size() && (*s)[i] >= '0' && (*s)[i] <= '9'; ++i)
-        precision = std::min(precision * 10 + ((*s)[i] - '0'), 100);
-      if (i == s->size()) return evaluation_error("unexpected end of string");
+    if (s[i] == '.') {
+      for (precision = 0, ++i; i < s.size() && s[i] >= '0' && s[i] <= '9'; ++i)
+        precision = std::min(precision * 10 + (s[i] - '0'), 100);
+      if (i == s.size()) return evaluation_error("unexpected end of string");
     }
     if (next == values.size()) return evaluation_error(fmt::format("index {} out of range", next));
     const Value v = to_json_value(values[next++]);
-    switch ((*s)[i]) {
+    switch (s[i]) {
       case 's':
         out += v.is_string() ? v.as_string() : to_json(v);
         break;
@@ -298,15 +285,15 @@ Result<Data> format(EvalContext& context, Arguments a) {
       case 'e':
         if (!v.is_number())
           return evaluation_error("fixed-point clause can only be used on doubles");
-        out += (*s)[i] == 'f' ? fmt::format("{:.{}f}", v.as_double(), precision)
-                              : fmt::format("{:.{}e}", v.as_double(), precision);
+        out += s[i] == 'f' ? fmt::format("{:.{}f}", v.as_double(), precision)
+                           : fmt::format("{:.{}e}", v.as_double(), precision);
         break;
       case 'x':
       case 'X':
       case 'o':
         if (!v.is_int())
           return evaluation_error("this formatting clause can only be used on integers");
-        out += fmt::format(fmt::runtime(std::string("{:") + (*s)[i] + "}"),
+        out += fmt::format(fmt::runtime(std::string("{:") + s[i] + "}"),
                            static_cast<std::uint64_t>(v.as_int()));
         break;
       case 'b':
@@ -314,8 +301,7 @@ Result<Data> format(EvalContext& context, Arguments a) {
             fmt::format("{:b}", static_cast<std::uint64_t>(v.is_bool() ? v.as_bool() : v.as_int()));
         break;
       default:
-        return evaluation_error("unrecognized formatting clause \"" + std::string(1, (*s)[i]) +
-                                "\"");
+        return evaluation_error("unrecognized formatting clause \"" + std::string(1, s[i]) + "\"");
     }
     if (!context.charge_cost(1 + out.size() / 100)) return cost_limit_error();
   }
@@ -323,11 +309,9 @@ Result<Data> format(EvalContext& context, Arguments a) {
 }
 
 // A key as a step of a JSON pointer (RFC 6901).
-Result<Data> escape_key(EvalContext&, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  if (!s) return no_overload();
+Result<Data> escape_key(EvalContext&, const std::string& s) {
   std::string out;
-  for (const char c : *s) out += c == '~' ? "~0" : c == '/' ? "~1" : std::string(1, c);
+  for (const char c : s) out += c == '~' ? "~0" : c == '/' ? "~1" : std::string(1, c);
   return Data(std::move(out));
 }
 
@@ -358,23 +342,18 @@ Result<Data> named_format(EvalContext&, Arguments) {
   return make_opaque({Opaque::Kind::format, std::string(kFormats[index].name), {}});
 }
 
-Result<Data> format_named(EvalContext&, Arguments a) {
-  const Text s = a[0].get<std::string>();
-  if (!s) return no_overload();
+Result<Data> format_named(EvalContext&, const std::string& s) {
   for (const NamedFormat& f : kFormats) {
-    if (f.name == *s) return make_optional(make_opaque({Opaque::Kind::format, *s, {}}));
+    if (f.name == s) return make_optional(make_opaque({Opaque::Kind::format, s, {}}));
   }
   return Data(Optional{});
 }
 
 // Returns the validation errors, or an empty optional if the string is valid.
-Result<Data> validate(EvalContext&, Arguments a) {
-  const Opaque* format = opaque_of(a[0], Opaque::Kind::format);
-  const Text s = a[1].get<std::string>();
-  if (!format || !s) return no_overload();
+Result<Data> validate(EvalContext&, OpaqueOf<Opaque::Kind::format> format, const std::string& s) {
   for (const NamedFormat& f : kFormats) {
     if (f.name != format->text) continue;
-    std::string text = *s;
+    std::string text = s;
     // A generateName prefix may end with a dash.
     if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
     ErrorMessages messages = f.check ? f.check(text) : ErrorMessages();
@@ -387,14 +366,12 @@ Result<Data> validate(EvalContext&, Arguments a) {
 }
 
 // Formats a string as a CEL literal.
-Result<Data> quote(EvalContext& context, Arguments a) {
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  context.charge_cost(s->size() / 10);
+Result<Data> quote(EvalContext& context, const std::string& s) {
+  context.charge_cost(s.size() / 10);
   constexpr std::string_view kSpecial = "\a\b\f\n\r\t\v\\\"";
   constexpr std::string_view kEscaped = "abfnrtv\\\"";
   std::string out = "\"";
-  for (const char c : *s) {
+  for (const char c : s) {
     const std::size_t at = kSpecial.find(c);
     if (at != std::string_view::npos) out += '\\';
     out += at == std::string_view::npos ? c : kEscaped[at];
@@ -403,26 +380,26 @@ Result<Data> quote(EvalContext& context, Arguments a) {
 }
 
 constexpr FunctionEntry kTextTable[] = {
-    {"contains", text_test<contains_substring>, "string.(string) bool"},
-    {"startsWith", text_test<starts_with>, "string.(string) bool"},
-    {"endsWith", text_test<ends_with>, "string.(string) bool"},
+    {"contains", typed<text_test<contains_substring>>, "string.(string) bool"},
+    {"startsWith", typed<text_test<starts_with>>, "string.(string) bool"},
+    {"endsWith", typed<text_test<ends_with>>, "string.(string) bool"},
     {"matches", matches, "string.(string) bool;(string, string) bool"},
     {"find", regex_find, "string.(string) string"},
     {"findAll", regex_find_all, "string.(string) list(string);string.(string, int) list(string)"},
-    {"charAt", char_at, "string.(int) string"},
-    {"lowerAscii", ascii_case<lower>, "string.() string"},
-    {"upperAscii", ascii_case<upper>, "string.() string"},
-    {"trim", trim, "string.() string"},
+    {"charAt", typed<char_at>, "string.(int) string"},
+    {"lowerAscii", typed<ascii_case<lower>>, "string.() string"},
+    {"upperAscii", typed<ascii_case<upper>>, "string.() string"},
+    {"trim", typed<trim>, "string.() string"},
     {"replace", replace, "string.(string, string) string;string.(string, string, int) string"},
     {"split", split_string, "string.(string) list(string);string.(string, int) list(string)"},
     {"join", join, "list(string).() string;list(string).(string) string"},
     {"substring", substring, "string.(int) string;string.(int, int) string"},
     {"reverse", reverse, "string.() string;list(A).() list(A)"},
-    {"format", format, "string.(list(dyn)) string"},
-    {"jsonpatch.escapeKey", escape_key, "(string) string"},
-    {"strings.quote", quote, "(string) string"},
-    {"format.named", format_named, "(string) optional(format)"},
-    {"validate", validate, "format.(string) optional(list(string))"},
+    {"format", typed<format>, "string.(list(dyn)) string"},
+    {"jsonpatch.escapeKey", typed<escape_key>, "(string) string"},
+    {"strings.quote", typed<quote>, "(string) string"},
+    {"format.named", typed<format_named>, "(string) optional(format)"},
+    {"validate", typed<validate>, "format.(string) optional(list(string))"},
     {"format.dns1123Label", named_format<0>, "() format"},
     {"format.dns1123Subdomain", named_format<1>, "() format"},
     {"format.dns1035Label", named_format<2>, "() format"},

@@ -34,11 +34,7 @@ Result<Data> in(EvalContext& context, Arguments a) {
   return Data(std::ranges::any_of(items, [&](const Data& d) { return equal(d, a[0]); }));
 }
 
-Result<Data> not_(EvalContext&, Arguments a) {
-  const bool* b = a[0].get<bool>();
-  if (!b) return no_overload();
-  return Data(!*b);
-}
+Result<Data> not_(EvalContext&, bool b) { return Data(!b); }
 
 // Applies `checked`, which detects overflow, to integers of one type, and `plain` to doubles.
 template <class Checked, class Plain>
@@ -360,7 +356,7 @@ constexpr FunctionEntry kOperatorsTable[] = {
     {">=", ordered<std::greater_equal<>>, "(int, T) bool;(uint, T) bool;(double, T) bool",
      kNumbers},
     {"in", in, "(A, list(A)) bool;(A, map(A, B)) bool"},
-    {"!", not_, "(bool) bool"},
+    {"!", typed<not_>, "(bool) bool"},
     {"+", add, "(T, T) T", "int uint double string bytes duration"},
     {"+", add,
      "(list(A), list(A)) list(A);(timestamp, duration) timestamp;"
