@@ -3,27 +3,22 @@
 #include "skiff/api/patch.hpp"
 
 namespace skiff::api {
-namespace {
 
 // Recursion follows the patch, whose depth the parser bounds.
-void merge(Value& target, const Value& patch) {
+void merge_patch(Value& doc, const Value& patch) {
   if (!patch.is_object()) {
-    target = patch;
+    doc = patch;
     return;
   }
-  if (!target.is_object()) target = Value::object();
-  MemberEraser eraser(target);
+  if (!doc.is_object()) doc = Value::object();
+  MemberEraser eraser(doc);
   for (const Member& m : patch.members()) {
     if (m.value.is_null()) {
       eraser.erase_later(m.name);
     } else {
-      merge(target.member(m.name), m.value);
+      merge_patch(doc.member(m.name), m.value);
     }
   }
 }
-
-}  // namespace
-
-void merge_patch(Value& doc, const Value& patch) { merge(doc, patch); }
 
 }  // namespace skiff::api
