@@ -7,9 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/api/editors/core.hpp"
-// After the editors: it needs their Document.
 #include "skiff/api/controller/helpers.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"

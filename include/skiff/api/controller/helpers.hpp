@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "skiff/api/editor.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/clock.hpp"
