@@ -90,7 +90,7 @@ class DocumentWriter {
   void value(const Field& f, Kind kind, std::uint32_t number, const Value& v) {
     switch (kind) {
       case Kind::string:
-        if (v.as_string().size() < Writer::kMinSharedBytes)
+        if (v.as_string().size() < Writer::kMinSharedBytes || !object_)
           return out_.bytes(number, v.as_string());
         return shared(number, {object_, v.as_string()});
       case Kind::boolean:
@@ -164,7 +164,7 @@ class DocumentWriter {
 
   Writer& out_;
   std::vector<Present> present_;  // a stack: the members of each open message
-  api::ObjectPtr object_;
+  api::ObjectPtr object_;         // owns the strings; null for the metadata of a list
   const Value* metadata_ = nullptr;
   const Value* managed_ = nullptr;  // its managedFields, in which fieldsV1 is JSON text
   bool in_managed_ = false;

@@ -188,6 +188,15 @@ TEST_CASE("large values are not copied into protobuf, and keep their places") {
   CHECK(frame.ends_with(http::join(body)));
 }
 
+TEST_CASE("a protobuf list copies a long continue token") {
+  const std::string token(40'000, 'x');
+  const auto metadata = api::Value::object({{"continue", token}});
+  const char* given = metadata["continue"].as_string().begin();
+  const http::Buffers list = protobuf::write_list("v1", "Pod", metadata, 0, nullptr);
+  CHECK(std::ranges::count(list, given, [](const auto& b) { return b.bytes().data(); }) == 0);
+  CHECK(http::join(list).ends_with(token));
+}
+
 TEST_CASE("clients that ask for protobuf get objects and lists in it") {
   test::Cluster cluster;
   CHECK(cluster
