@@ -6,6 +6,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/agent/identity.hpp"
