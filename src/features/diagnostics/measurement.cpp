@@ -12,6 +12,7 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/fan_out.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/node/network/routes.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
@@ -21,7 +22,9 @@ namespace {
 // Nodes probe each other within groups, which are tested one after another.
 constexpr std::size_t kMaxGroupSize = 16, kMaxTestedNodes = 256;
 
-Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
+// Leaves out unhealthy servers. They have their own warning, and are endpoints for a moment longer.
+Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client,
+                                              const cmdutil::ClusterStatus* status) {
   const api::NamespacedName key{"default", "kubernetes"};
   const client::Resource<api::corev1::Service> services(*client);
   const client::Resource<api::discoveryv1::EndpointSlice> slices(*client);
@@ -32,7 +35,11 @@ Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
   out.service.port = static_cast<std::uint16_t>(service->spec().ports()[0].port());
   for (const auto endpoint : slice->endpoints()) {
     SKIFF_CO_TRY(const auto address, netlink::IpAddress::parse(endpoint.addresses()[0]));
-    out.endpoints.push_back({address, static_cast<std::uint16_t>(slice->ports()[0].port())});
+    const auto port = static_cast<std::uint16_t>(slice->ports()[0].port());
+    const std::string url = "https://" + join_host_port(address.to_string(), port);
+    const auto server = std::ranges::find(status->servers, url, &cmdutil::ServerStatus::address);
+    if (server == status->servers.end() || server->healthy)
+      out.endpoints.push_back({address, port});
   }
   co_return out;
 }
@@ -232,7 +239,7 @@ Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client
                    fmt::format("only {} of {} nodes were tested", kMaxTestedNodes, tested.size())});
     tested.resize(kMaxTestedNodes);
   }
-  const Result<ApiAddresses> api = co_await read_api_addresses(client);
+  const Result<ApiAddresses> api = co_await read_api_addresses(client, server);
   if (!api) {
     out.push_back({Measurement::Outcome::unknown, "no node was tested: " + api.error().message});
     tested.clear();

@@ -310,3 +310,15 @@ def test_check_starts_a_container_beside_a_node_that_mounted_the_cgroups():
     wait_for("the node's mounts", lambda: "/run/skiff/cgroup" in machine.shell("cat /proc/mounts"))
     assert re.search("^ok +container: started", machine.shell("skiff check || true"), re.M)
     assert "/run/skiff/cgroup" in machine.shell("cat /proc/mounts")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_stopped_server_is_not_blamed_on_firewalls():
+    servers = Cluster().start()
+    leader = servers.leader()
+    other = next(server for server in servers if server is not leader)
+    wait_for_status(other, GREEN)
+    leader.stop()
+    output = wait_for_status(other, f"! server {leader.name} is unhealthy")
+    assert f"cannot reach the API server ({leader.ip}:" not in output
