@@ -82,10 +82,18 @@ class ClusterInUse:
         self.write("Create by a single client", "POST", self.api.path("configmap"), copies({}, 500), clients=1)
 
     def other_lists(self):
-        """Of large binary values, and of a kind that no controller reads."""
-        self.read(
-            "List of 100 large Secrets in protobuf", 10, self.api.path("secret", resourceVersion=0), PROTOBUF, clients=1
-        )
+        """Of large values, and of a kind that no controller reads."""
+        text = '    "expr": "sum(rate(container_cpu_usage_seconds_total[5m]))",\n' * 4500
+        maps = [{"metadata": {"name": f"l{i}", "labels": {"large": "1"}}, "data": {"file": text}} for i in range(100)]
+        self.send("POST", self.api.path("configmap"), maps)
+        for kind, path in {
+            "Secrets": self.api.path("secret", resourceVersion=0),
+            "ConfigMaps": self.api.path("configmap", resourceVersion=0, labelSelector="large"),
+        }.items():
+            self.read(f"List of 100 large {kind} in protobuf", 10, path, PROTOBUF, clients=1)
+            self.read(f"List of 100 large {kind} as a table", 10, path, TABLE, clients=1)
+        path = self.api.path("secret", watch=1, timeoutSeconds=2)
+        self.read("Start of a watch of 100 large Secrets in protobuf", 6, path, PROTOBUF, clients=3)
         path = self.api.path("podtemplate")
         self.send("POST", path, copies({"template": self.operator.deployment["spec"]["template"]}))
         self.read("List of PodTemplates in protobuf", LISTS, path + "?resourceVersion=0", PROTOBUF)
