@@ -172,9 +172,7 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
   } else if (kind == "v1/Pod") {
     describe_pod(*out, corev1::Pod(root), s->env.clock->wall());
   } else {
-    describe_name(*out, api::ObjectView(root));
-    describe_labels_and_annotations(*out, api::ObjectView(root));
-    describe_fields(*out, 0, root, "");
+    describe_any(*out, root);
   }
   co_return Result<void>();
 }
@@ -233,6 +231,12 @@ Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedRes
 }
 
 }  // namespace
+
+void describe_any(Description& out, const Value& object) {
+  describe_name(out, api::ObjectView(object));
+  describe_labels_and_annotations(out, api::ObjectView(object));
+  describe_fields(out, 0, object, "");
+}
 
 Task<Result<int>> run_describe(Session* s) {
   SKIFF_CO_TRY(const auto names, co_await find_requested(s));

@@ -103,5 +103,7 @@ void describe_secret(Description& out, api::corev1::Secret secret);
 // `lease` is absent if the node has none.
 void describe_node(Description& out, api::corev1::Node node, api::coordinationv1::Lease lease,
                    const Pods& pods, WallTime now);
+// Any other kind: its fields as they are, under readable names.
+void describe_any(Description& out, const api::Value& object);
 
 }  // namespace skiff::kubectl
