@@ -153,8 +153,11 @@ struct Node {
   std::map<std::string, std::string> allocatable;
   AllocationManager allocations{allocatable};
   PressureSet pressures;
-  Context context{loop.env, api,    runtime, nullptr,  options,     objects,     volumes,  puller,
-                  statuses, events, probes,  services, allocatable, allocations, pressures};
+  DeviceManager devices{loop.env, options};
+  DraManager claims{loop.env, api, options};
+  Context context{loop.env,    api,         runtime,   nullptr, options, objects,
+                  volumes,     puller,      statuses,  events,  probes,  services,
+                  allocatable, allocations, pressures, devices, claims};
   PodWorker worker{context, PodPtr(api::Object::make(builders::pod("{containers: [{name: c}]}")))};
   NodeStreams streams{loop.env, runtime, [this](const auto&, const auto&) { return &worker; }};
 
@@ -193,8 +196,7 @@ struct Node {
     }
     Client client(loop.clock, std::move(bytes));
     TaskGroup session(loop.env.executor);
-    const auto path = split_nonempty<std::string>(request.path, "/");
-    session.spawn("session", streams.handle(std::move(request), &client, path));
+    session.spawn("session", streams.handle(std::move(request), &client));
     loop.run(1h);
     SKIFF_ASSERT(session.size() == 0 && client.responded(), "a session ends with its client");
     return client.received;
