@@ -8,6 +8,7 @@ namespace skiff::client {
 namespace {
 
 constexpr std::int64_t kPageSize = 500;
+constexpr std::size_t kObjectsPerYield = 100, kBytesPerYield = 512 * 1024;
 constexpr Duration kInitialRetry = 100ms;
 constexpr Duration kMaxRetryDelay = 30s;
 constexpr Duration kHealthyWatch = 5s;  // a watch that lasts this long resets the backoff
@@ -88,9 +89,19 @@ Task<Result<std::string>> list_into(Client* client, Ref ref, ListOptions options
     SKIFF_CO_TRY(List page, co_await client->list(ref, options));
     revision = page.resource_version;
     options.continue_token = std::move(page.continue_token);
-    sink->list_page(std::move(page.items));
+    // The sink parses and handles every object.
+    std::vector<ObjectPtr> part;
+    std::size_t bytes = 0;
+    for (ObjectPtr& object : page.items) {
+      bytes += object->json().size();
+      part.push_back(std::move(object));
+      if (part.size() < kObjectsPerYield && bytes < kBytesPerYield) continue;
+      sink->list_page(std::exchange(part, {}));
+      bytes = 0;
+      co_await yield();
+    }
+    if (!part.empty()) sink->list_page(std::move(part));
     if (options.continue_token.empty()) break;
-    co_await yield();  // a client on the same strand does not have to suspend
     options.resource_version.clear();
     options.resource_version_match.clear();
   }
