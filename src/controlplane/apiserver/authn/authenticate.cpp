@@ -76,9 +76,9 @@ Result<Authenticator::CertificateUser> Authenticator::parse_certificate(
   if (std::ranges::count(certificate.organizations, kServersGroup) > 0) {
     user->name.insert(0, "system:node:");
     user->groups.emplace_back("system:nodes");
-    return CertificateUser{user, "", ""};
+    return CertificateUser{user, "", "", certificate.not_after};
   }
-  CertificateUser out{user, NodeAuthorizer::node_of(*user), ""};
+  CertificateUser out{user, NodeAuthorizer::node_of(*user), "", certificate.not_after};
   if (out.node.empty()) return out;
   const auto parsed = pki::Certificate::from_der(certificate.der);
   if (!parsed) return out;  // without a key, it matches no binding
@@ -91,11 +91,13 @@ Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& c
   auto at = certificates_.find(certificate.der);
   if (at == certificates_.end()) {
     SKIFF_TRY(CertificateUser parsed, parse_certificate(certificate));
+    const WallTime now = env_.clock->wall();
+    std::erase_if(certificates_, [now](const auto& entry) { return entry.second.not_after < now; });
     if (certificates_.size() >= kMaxCached) certificates_.clear();
     at = certificates_.emplace(certificate.der, std::move(parsed)).first;
   }
   // Checked for every request, so that a replaced machine loses access at once.
-  const auto& [user, node, node_key] = at->second;
+  const auto& [user, node, node_key, not_after] = at->second;
   if (!node.empty()) SKIFF_CHECK(NodeBindings(registry_).check_key(node, node_key));
   return user;
 }

@@ -43,6 +43,7 @@ class Authenticator {
     UserPtr user;
     std::string node;  // "" unless the certificate is a node's
     std::string node_key;
+    WallTime not_after;
   };
   static Result<CertificateUser> parse_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
