@@ -340,7 +340,9 @@ TEST_CASE("node: a resource of a removed device plugin is available only through
         << R"({"resources": [{"name": "a.io/b"}]})";
     REQUIRE(node.devices.start().has_value());
     node.start();
-    CHECK(node.status()["phase"].as_string() == (mapped ? "Running" : "Failed"));
+    // The admitted pod waits for its claim, which this node has no driver for.
+    CHECK(node.status()["phase"].as_string() == (mapped ? "Pending" : "Failed"));
+    CHECK((api::to_json(node.status()).find("is not prepared") != std::string::npos) == mapped);
     node.tasks.group.spawn("stop", node.devices.stop());
     node.loop.run(5s);
   }
