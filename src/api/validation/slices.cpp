@@ -39,7 +39,8 @@ void check_attribute(FieldErrors& errors, const Path& path, resourcev1::DeviceAt
   check_max_bytes(errors, child(path, "string"), attribute.string(), kMaxValueLength);
   check_max_bytes(errors, child(path, "version"), attribute.version(), kMaxValueLength);
   static const re2::RE2 pattern(kSemverPattern);
-  if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version().view(), pattern)) {
+  if (attribute.has_version() &&
+      !re2::RE2::PartialMatch(std::string(attribute.version().view()), pattern)) {
     errors.invalid(child(path, "version"), attribute.version(),
                    "must be a string compatible with semver.org spec 2.0.0");
   }

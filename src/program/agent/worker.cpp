@@ -403,7 +403,8 @@ Task<Result<void>> Worker::make_runtime() {
 
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
   struct statfs run {};
-  if (::statfs("/run", &run) != 0 || (run.f_type != TMPFS_MAGIC && run.f_type != RAMFS_MAGIC)) {
+  const auto type = ::statfs("/run", &run) == 0 ? static_cast<std::uint32_t>(run.f_type) : 0;
+  if (type != TMPFS_MAGIC && type != RAMFS_MAGIC) {
     if (cmdutil::in_container_image()) {
       co_return Error{
           Code::forbidden,
