@@ -46,6 +46,8 @@ http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {
                                 .client_ca_pem = identity.client_ca_pem};
 }
 
+bool is_in_memory(std::uint32_t type) { return type == TMPFS_MAGIC || type == RAMFS_MAGIC; }
+
 // As upstream's kubelet, unless whoever started skiff has chosen a score. Containers set their own.
 void protect_from_oom_killer() {
   constexpr const char* kScoreFile = "/proc/self/oom_score_adj";
@@ -403,8 +405,7 @@ Task<Result<void>> Worker::make_runtime() {
 
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
   struct statfs run {};
-  const auto type = ::statfs("/run", &run) == 0 ? static_cast<std::uint32_t>(run.f_type) : 0;
-  if (type != TMPFS_MAGIC && type != RAMFS_MAGIC) {
+  if (::statfs("/run", &run) != 0 || !is_in_memory(static_cast<std::uint32_t>(run.f_type))) {
     if (cmdutil::in_container_image()) {
       co_return Error{
           Code::forbidden,
