@@ -2,7 +2,7 @@
 run must never become a plain write."""
 import pytest
 
-from common import wait_for
+from common import run, wait_for
 from extensions import ANY_OBJECT, crd, crd_version, establish
 
 CORE = "/api/v1/namespaces/default/"
@@ -221,3 +221,10 @@ def test_the_options_of_reads_are_checked(admin):
     for status, query in (400, "limit="), (400, "timeoutSeconds=x"), (422, "sendInitialEvents=true"):
         admin.expect(status, "GET", f"{MAPS}?{query}")
     admin.expect(400, "GET", POD + "/log?sinceTime=x")
+
+
+def test_a_client_without_aes_hardware_gets_chacha20(admin):
+    chacha = "TLS_CHACHA20_POLY1305_SHA256"
+    client = ["openssl", "s_client", "-connect", admin.url.removeprefix("https://"), "-ciphersuites"]
+    assert f"Cipher is {chacha}" in run(*client, f"{chacha}:TLS_AES_128_GCM_SHA256").stdout
+    assert "Cipher is TLS_AES_128" in run(*client, "TLS_AES_256_GCM_SHA384:TLS_AES_128_GCM_SHA256").stdout
