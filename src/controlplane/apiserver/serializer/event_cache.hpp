@@ -18,18 +18,22 @@ class EventCache {
   void append(http::Buffers& out, const registry::ItemPtr& item, registry::WatchEvent::Type type,
               Make make) {
     Slot& slot = slots_[std::hash<const void*>()(item.get()) / 64 % slots_.size()];
-    if (slot.type == type && slot.item.lock() == item) return out.push_back(slot.event);
-    const http::Buffers event = make();
-    if (event.size() == 1 && event[0].size() <= kMaxEventBytes) slot = {item, type, event[0]};
-    out.insert(out.end(), event.begin(), event.end());
+    auto event = slot.type == type && slot.item.lock() == item ? slot.event.lock() : nullptr;
+    if (!event) {
+      event = std::make_shared<const http::Buffers>(make());
+      slot = {item, type, event, http::total_size(*event) <= kMaxKeptBytes ? event : nullptr};
+    }
+    for (const http::Buffer& piece : *event) out.emplace_back(event, piece.bytes());
   }
 
  private:
-  static constexpr std::size_t kMaxEventBytes = 16U << 10U;  // at most 4 MB in all slots
+  // At most 4 MB in all slots. A larger event is shared only while some watch is sending it.
+  static constexpr std::size_t kMaxKeptBytes = 16U << 10U;
   struct Slot {
     std::weak_ptr<const store::Item> item;
     registry::WatchEvent::Type type = registry::WatchEvent::Type::added;
-    http::Buffer event;
+    std::weak_ptr<const http::Buffers> event;
+    std::shared_ptr<const http::Buffers> kept;
   };
   std::array<Slot, 256> slots_;
 };
