@@ -216,7 +216,7 @@ Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options, Consis
 }
 
 Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
-                                           Consistency consistency) {
+                                           Consistency consistency, store::Detail detail) {
   if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
     SKIFF_CO_CHECK(co_await catch_up());
   }
@@ -224,7 +224,7 @@ Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
   if (converts_by_webhook(*target.resource)) {
     co_return co_await list_converted(core, std::move(target), std::move(options));
   }
-  co_return co_await read_list_at(core, std::move(target), std::move(options));
+  co_return co_await read_list_at(core, std::move(target), std::move(options), detail);
 }
 
 Catalog& Registry::catalog() noexcept { return state_->catalog; }

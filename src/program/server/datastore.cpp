@@ -5,6 +5,7 @@
 
 #include "connection_threads.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
 #include "skiff/storage/raft/http_network.hpp"
@@ -31,8 +32,10 @@ class EphemeralEncryptor final : public store::Encryptor {
 
 store::PagingOptions paging_options(const std::string& data_dir) {
   struct statfs filesystem {};
-  if (::statfs(data_dir.c_str(), &filesystem) == 0 && filesystem.f_type == TMPFS_MAGIC) return {};
-  return {.directory = data_dir, .encryptor = std::make_shared<EphemeralEncryptor>()};
+  store::PagingOptions options{.directory = data_dir, .summarize = registry::summary_of};
+  if (::statfs(data_dir.c_str(), &filesystem) != 0 || filesystem.f_type != TMPFS_MAGIC)
+    options.encryptor = std::make_shared<EphemeralEncryptor>();
+  return options;
 }
 
 }  // namespace

@@ -87,7 +87,7 @@ Task<Result<void>> MvccStore::replay() {
   publish_deferred();
   record_time();
   // At every start, because a log need not persist a compaction.
-  SKIFF_CO_TRY(const Page forks, range(Range::prefix(kForkRecords), 0, 0));
+  SKIFF_CO_TRY(const Page forks, range(Range::prefix(kForkRecords), 0, 0, Detail::whole));
   const Revision fork = forks.items.empty() ? 0 : forks.items.back()->created;
   resumable_ = std::max(resumable_, fork);
   if (fork > log_->compacted()) {
@@ -141,7 +141,8 @@ Result<ItemPtr> MvccStore::get(std::string_view key, Revision at) const {
   return item;
 }
 
-Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at) const {
+Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at,
+                              Detail detail) const {
   SKIFF_CHECK(check_readable(at));
   Page page;
   page.revision = at == 0 ? revision_ : at;
@@ -159,12 +160,7 @@ Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at
       page.more = true;
       return false;
     }
-    if (is_current) {
-      pager_.use(*slot.item);
-      page.items.push_back(slot.item);
-    } else {
-      page.items.push_back(std::move(old));
-    }
+    page.items.push_back(is_current ? pager_.use(slot.item, detail) : std::move(old));
     return true;
   });
   if (page.more && newest) page.remaining = live - page.items.size();
@@ -180,7 +176,7 @@ const Item* MvccStore::newest(std::string_view key) const {
 bool MvccStore::guard_holds(const Guard& guard) const {
   if (revision_of(newest(guard.range.begin)) != guard.modified) return false;
   if (guard.modified != 0) return true;
-  const Result<Page> page = range(guard.range, 1, 0);
+  const Result<Page> page = range(guard.range, 1, 0, Detail::summary);
   return page && page->items.empty();
 }
 

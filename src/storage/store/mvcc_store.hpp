@@ -62,14 +62,15 @@ class MvccStore final : public Store {
   bool may_lag() const override { return log_->may_lag(); }
   Task<void> leader_changed() override;
   Result<ItemPtr> get(std::string_view key, Revision at) const override;
-  Result<Page> range(const Range& range, std::size_t limit, Revision at) const override;
+  Result<Page> range(const Range& range, std::size_t limit, Revision at,
+                     Detail detail) const override;
   Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
   std::optional<Error> append_error() const override { return append_error_; }
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
   Task<void> page_out() override { return pager_.page_out(&history_); }
-  Task<void> page_in(Range range, std::size_t limit) const override {
-    return pager_.page_in(std::move(range), limit);
+  Task<void> page_in(Range range, std::size_t limit, Detail detail) const override {
+    return pager_.page_in(std::move(range), limit, detail);
   }
   Task<Result<void>> close() override;
 

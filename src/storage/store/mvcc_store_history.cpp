@@ -28,7 +28,7 @@ Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
 }
 
 Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision at) {
-  if (at == 0 || at >= window_) co_return this->range(range, limit, at);
+  if (at == 0 || at >= window_) co_return this->range(range, limit, at, Detail::whole);
   if (at < compacted()) co_return too_old_error(at, compacted());
   auto records = co_await log_->state(std::move(range), at, limit == 0 ? 0 : limit + 1);
   if (!records) co_return records.error();

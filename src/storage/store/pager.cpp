@@ -50,9 +50,16 @@ void Pager::replace(const Item* previous, const Record& record) {
     entries_.erase(previous->key);
   }
   const ItemPtr& current = record.item;
-  if (!options_.encryptor || record.erase || current->value.size() < kMinPagedBytes) return;
-  entries_[current->key] = {
-      std::const_pointer_cast<Item>(current), current->value.size(), {}, 0, wait};
+  if (record.erase || current->value.size() < kMinPagedBytes) return;
+  Entry& entry = entries_[current->key];
+  entry = {std::const_pointer_cast<Item>(current), current->value.size(), {}, 0, wait, nullptr};
+  if (auto summary = options_.summarize ? options_.summarize(*current) : std::nullopt) {
+    entry.summary = std::make_shared<Item>(Item{.key = current->key,
+                                                .value = std::move(*summary),
+                                                .created = current->created,
+                                                .modified = current->modified,
+                                                .attributes = current->attributes});
+  }
 }
 
 void Pager::clear() {
@@ -66,6 +73,13 @@ void Pager::set_paged_out(std::size_t bytes) {
   paged_out_ = bytes;
   gauge_.set(static_cast<double>(bytes));
   MemoryMonitor::set_reserved(bytes);
+}
+
+ItemPtr Pager::use(const ItemPtr& item, Detail detail) {
+  const Entry* entry = detail == Detail::summary ? find(*item) : nullptr;
+  if (entry != nullptr && entry->summary) return entry->summary;
+  use(*item);
+  return item;
 }
 
 void Pager::use_entry(const Item& item) {
@@ -95,14 +109,15 @@ void Pager::restore(Entry& entry, Result<std::string> value) {
   set_paged_out(paged_out_ - entry.size);
 }
 
-Task<void> Pager::page_in(Range range, std::size_t limit) {
+Task<void> Pager::page_in(Range range, std::size_t limit, Detail detail) {
   std::size_t left = limit == 0 ? SIZE_MAX : limit;
   for (auto it = entries_.lower_bound(range.begin);
        paged_out_ != 0 && left > 0 && it != entries_.end() && range.contains(it->first); --left) {
     const ItemPtr item = it->second.item;
     const Extent extent = it->second.extent;
+    const bool summarized = detail == Detail::summary && it->second.summary;
     ++it;
-    if (!item->value.empty()) continue;
+    if (summarized || !item->value.empty()) continue;
     Result<std::string> value = co_await threads_->run([&] { return read(*item, extent); });
     // If it was superseded meanwhile, its extent may have been reused.
     Entry* entry = find(*item);
@@ -112,6 +127,7 @@ Task<void> Pager::page_in(Range range, std::size_t limit) {
 }
 
 Task<void> Pager::page_out(const History* history) {
+  if (!options_.encryptor) co_return;
   if (retry_in_ > 0) --retry_in_;
   std::vector<Write> writes;
   std::size_t bytes = 0;

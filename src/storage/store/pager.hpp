@@ -26,9 +26,11 @@ class Pager {
   void use(const Item& item) {
     if (may_have_entry(item)) use_entry(item);
   }
+  // Returns the summary of `item` if that suffices, and otherwise `item` after use().
+  ItemPtr use(const ItemPtr& item, Detail detail);
 
   // See Store.
-  Task<void> page_in(Range range, std::size_t limit);
+  Task<void> page_in(Range range, std::size_t limit, Detail detail);
   Task<void> page_out(const History* history);
 
  private:
@@ -43,6 +45,7 @@ class Pager {
     // In calls of page_out(). The wait grows for a key that keeps being read or rewritten.
     unsigned unused_for = 0;
     unsigned wait = 1;
+    ItemPtr summary;  // may be null
   };
   struct Write {
     ItemPtr item;

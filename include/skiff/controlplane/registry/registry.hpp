@@ -263,7 +263,8 @@ class Registry {
   Task<Result<ItemPtr>> fetch(Target target, ListOptions options,
                               Consistency consistency = Consistency::linearizable);
   Task<Result<Listing>> fetch_list(Target target, ListOptions options,
-                                   Consistency consistency = Consistency::linearizable);
+                                   Consistency consistency = Consistency::linearizable,
+                                   store::Detail detail = store::Detail::whole);
   // The read barrier: waits until this server reflects every write that any server acknowledged
   // before the call. Free on a single server. Waits a few seconds for a leader, and then fails with
   // unavailable.

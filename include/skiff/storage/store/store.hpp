@@ -72,7 +72,12 @@ struct PagingOptions {
   // Encrypts and authenticates every value in that file. Null: all values stay in memory.
   std::shared_ptr<const Encryptor> encryptor;
   std::uint64_t min_free_bytes = 1U << 30U;  // nothing is written to a disk that has less
+  // Returns the short form of a large value, which stays in memory, if it has one. May be null.
+  std::optional<std::string> (*summarize)(const Item&) = nullptr;
 };
+
+// With `summary`, an Item may have the result of PagingOptions::summarize as its value.
+enum class Detail : std::uint8_t { whole, summary };
 
 struct StoreOptions {
   std::size_t max_value_bytes = 3U << 20U;  // larger puts are refused with too_large
@@ -105,7 +110,8 @@ class Store {
   // Newest version, or the one at revision `at`. not_found; expired when `at` is older than
   // window(); bad_request when in the future.
   virtual Result<ItemPtr> get(std::string_view key, Revision at = 0) const = 0;
-  virtual Result<Page> range(const Range& range, std::size_t limit = 0, Revision at = 0) const = 0;
+  virtual Result<Page> range(const Range& range, std::size_t limit = 0, Revision at = 0,
+                             Detail detail = Detail::whole) const = 0;
 
   // The same at any retained revision: from memory where possible, else from the log's history.
   // expired when `at` is older than compacted().
@@ -165,7 +171,8 @@ class Store {
   // task. Any read brings a value back, blocking the loop, and aborts the process if it cannot.
   virtual Task<void> page_out() = 0;
   // Brings back what range() would need, without blocking the loop.
-  virtual Task<void> page_in(Range range, std::size_t limit = 0) const = 0;
+  virtual Task<void> page_in(Range range, std::size_t limit = 0,
+                             Detail detail = Detail::whole) const = 0;
 
   // Flushes pending writes, ends all watches and closes the log. Must complete before the store is
   // destroyed, unless it is idle. No call may follow.

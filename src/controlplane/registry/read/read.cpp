@@ -244,6 +244,7 @@ struct ListState {
   std::size_t limit = 0;
   Listing out;
   std::size_t remaining_keys = 0;  // keys beyond the limit, where the store counts them
+  store::Detail detail = store::Detail::whole;
 };
 
 Result<ListState> begin_list(const Core& core, const Target& target, const ListOptions& options) {
@@ -309,7 +310,8 @@ Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
 // Fills the page from memory. Returns true if keys may remain.
 Result<bool> collect_matches(const Core& core, ListState& r) {
   const bool everything = r.selection.everything();
-  SKIFF_TRY(store::Page page, core.store.range(r.range, everything ? r.limit : 0, r.point.at));
+  SKIFF_TRY(store::Page page,
+            core.store.range(r.range, everything ? r.limit : 0, r.point.at, r.detail));
   r.out.revision = page.revision;
   r.out.items = std::move(page.items);
   r.remaining_keys = page.remaining;
@@ -332,12 +334,12 @@ void prefetch_labels(const store::Item& item) {
 Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   Revision at = r->point.at;
   for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
-    SKIFF_CO_TRY(store::Page page, core->store.range(r->range, chunk, at));
+    SKIFF_CO_TRY(store::Page page, core->store.range(r->range, chunk, at, r->detail));
     std::size_t work = chunk == 0 ? 0 : selection_work(r->selection, page);
     if (work >= Pacer::kMinWork) {
       co_await core->pacer.take_turn(std::exchange(work, 0));
       if (page.more && core->store.revision() != page.revision) {
-        SKIFF_CO_TRY(page, core->store.range(r->range, chunk, at));
+        SKIFF_CO_TRY(page, core->store.range(r->range, chunk, at, r->detail));
       }
     }
     at = r->out.revision = page.revision;
@@ -367,9 +369,11 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
   return listing;
 }
 
-Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
+Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options,
+                                   store::Detail detail) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
-  co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0);
+  r.detail = detail;
+  co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0, detail);
   Result<bool> more = false;
   if (r.selection.everything()) {
     more = collect_matches(*core, r);

@@ -12,7 +12,8 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
 
 // Read at any retained revision, from the log if it is no longer in memory.
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options);
-Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options);
+Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options,
+                                   store::Detail detail = store::Detail::whole);
 // See Registry.
 bool needs_catch_up(const Core& core, std::string_view resource_version);
 

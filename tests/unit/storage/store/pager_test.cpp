@@ -12,6 +12,10 @@ constexpr std::size_t kSize = 512U << 10U;  // enough to start paging
 
 std::string large(char c) { return std::string(kSize, c); }
 
+std::optional<std::string> summarize(const Item& item) {
+  return item.key == "/a" ? std::optional(item.value.substr(0, 1)) : std::nullopt;
+}
+
 Task<bool> to_end(Task<void> task) {
   co_await std::move(task);
   co_return true;
@@ -20,8 +24,8 @@ Task<bool> to_end(Task<void> task) {
 struct PagedStore {
   explicit PagedStore(std::uint64_t min_free_bytes = 0) {
     loop.threads = true;
-    const StoreOptions options{
-        .paging = {directory.file(""), std::make_shared<ToyEncryptor>(' '), min_free_bytes}};
+    const StoreOptions options{.paging = {directory.file(""), std::make_shared<ToyEncryptor>(' '),
+                                          min_free_bytes, summarize}};
     auto log = std::make_unique<FakeLog>(std::make_shared<FakeLog::Control>(loop.executor()));
     store = loop.run(Store::open(loop.env(), std::move(log), options)).value();
   }
@@ -76,6 +80,26 @@ TEST_CASE("paging: every kind of read gets the whole value") {
   }
   CHECK((item->value == large('a')));
   CHECK(s.after_periods(0) == 0);
+}
+
+TEST_CASE("paging: a summary is read without its value, and only for its own version") {
+  PagedStore s;
+  const Revision first = s.commit(put("/a", large('a')))->modified;
+  s.commit(put("/b", large('b')));
+  const auto read = [&](std::size_t i, Revision at = 0) {
+    return s.store->range({}, 0, at, Detail::summary).value().items.at(i);
+  };
+  REQUIRE(s.after_periods(2) == 2);
+  s.loop.run(to_end(s.store->page_in({}, 0, Detail::summary)));
+  CHECK(read(0)->value == "a");
+  CHECK(read(0)->modified == first);
+  CHECK((read(1)->value == large('b')));
+  CHECK(s.after_periods(0) == 1);
+  s.commit(put("/a", large('c')));
+  CHECK(read(0)->value == "c");
+  CHECK((read(0, first)->value == large('a')));
+  s.commit(put("/a", "small"));
+  CHECK(read(0)->value == "small");
 }
 
 TEST_CASE("paging: a lagging watch gets a value that leaves the window") {

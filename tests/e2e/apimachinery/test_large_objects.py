@@ -1,0 +1,71 @@
+"""Tables and metadata lists are made from the summaries of large objects, which no other response may show."""
+import base64
+import concurrent.futures
+
+import pytest
+
+from common import metric_value
+from manifests import manifest
+from paging import BYTES, create_large_secret, wait_until_paged_out
+
+TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1"
+METADATA = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+TEXT = '{"path": "C:\\\\", "é": [1]}\n' * 4000 + "\\"
+BINARY = base64.b64encode(TEXT.encode()).decode()
+SCHEMA = {"openAPIV3Schema": {"type": "object", "description": TEXT}}
+CRD = {
+    "group": "example.com",
+    "scope": "Cluster",
+    "names": {"kind": "Large", "plural": "larges"},
+    "versions": [{"name": "v1", "served": True, "storage": True, "schema": SCHEMA}],
+}
+OBJECTS = [
+    manifest("ConfigMap", "text", data={"a": TEXT, "data": "", "spec": "}"}, binaryData={"b": BINARY}, immutable=True),
+    manifest("ConfigMap", "many-keys", data={f"key-{i}": "1" for i in range(4000)}),
+    manifest("ConfigMap", "annotated", metadata={"annotations": {"a": TEXT}}, data={"a": TEXT}),
+    manifest("Secret", "release", type="helm.sh/release.v1", data={"a": BINARY, "b": ""}),
+    manifest("CustomResourceDefinition", "larges.example.com", "apiextensions.k8s.io/v1", spec=CRD),
+]
+
+
+def list_as(api, accept, kind, **query):
+    return api.expect(200, "GET", api.path(kind, **query), headers={"Accept": accept})
+
+
+@pytest.mark.parametrize("written", OBJECTS, ids=lambda one: one["metadata"]["name"])
+def test_all_forms_of_a_list_agree(admin, written):
+    kind, name = written["kind"], written["metadata"]["name"]
+    admin.create(written)
+    if "spec" in written:
+        admin.wait_condition(kind, name, "Established")
+    stored = admin.patch(kind, name, {"metadata": {"labels": {"name": name}}})
+    query = {"labelSelector": f"name={name}", "fieldSelector": f"type={written['type']}" if "type" in written else ""}
+    (whole,) = list_as(admin, TABLE, kind, includeObject="Object", **query)["rows"]
+    (row,) = list_as(admin, TABLE, kind, **query)["rows"]
+    (partial,) = list_as(admin, METADATA, kind, **query)["items"]
+    (item,) = admin.list(kind, **query)
+    assert whole["object"] == {"kind": kind, "apiVersion": stored["apiVersion"], **item} == stored
+    assert row["cells"][:-1] == whole["cells"][:-1]  # the last is the age
+    assert row["object"]["metadata"] == partial["metadata"] == stored["metadata"]
+
+
+def test_concurrent_watches_in_protobuf_get_whole_values(admin):
+    value = base64.b64decode(create_large_secret(admin, "watched")["release"])
+    path = admin.path("secret", watch=1, timeoutSeconds=2, fieldSelector="metadata.name=watched")
+
+    def watch(_):
+        return admin.expect(200, "GET", path, headers={"Accept": "application/vnd.kubernetes.protobuf"})
+
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        assert [body.count(value) for body in pool.map(watch, range(8))] == [1] * 8
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_tables_and_metadata_lists_leave_values_on_disk(admin):
+    data = create_large_secret(admin, "cold")
+    wait_until_paged_out(admin)
+    assert list_as(admin, TABLE, "secret")["rows"][0]["cells"][:3] == ["cold", "Opaque", 1]
+    assert len(list_as(admin, METADATA, "secret", labelSelector="!a")["items"]) == 1
+    assert metric_value(admin.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
+    assert admin.list("secret")[0]["data"] == data
