@@ -74,7 +74,7 @@ struct Informer::State final : WatchSink {
   bool initial_list = false;  // that list goes straight into the empty cache instead
   std::vector<Index> indexes;
   std::string path = resource_path(ref);
-  bool has_crds = path == resource_path(resources::kCustomResourceDefinitions);
+  ObjectPtr (*transform)(const ObjectPtr&) = nullptr;
   std::deque<Callback<Handler>> handlers;  // a deque: a handler may add handlers while it runs
   std::deque<Callback<std::function<void()>>> progress;
   std::int64_t last_revision = -1;  // nothing yet
@@ -166,7 +166,7 @@ struct Informer::State final : WatchSink {
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {
-    if (has_crds) object = api::Object::make(api::crd_without_schemas(object->root()));
+    if (transform != nullptr) object = transform(object);
     const auto [it, added] = objects.try_emplace(key);
     const ObjectPtr previous = std::exchange(it->second, object);
     for (Index& index : indexes) {
@@ -251,7 +251,12 @@ struct Informer::State final : WatchSink {
 };
 
 Informer::Informer(Env env, Client& client, Ref ref, ListOptions options)
-    : state_(std::make_shared<State>(env, client, std::move(ref), std::move(options))) {}
+    : state_(std::make_shared<State>(env, client, std::move(ref), std::move(options))) {
+  if (state_->path != resource_path(resources::kCustomResourceDefinitions)) return;
+  set_transform([](const ObjectPtr& crd) {
+    return api::Object::make(api::crd_without_schemas(crd->root()));
+  });
+}
 
 Informer::~Informer() {
   state_->destroyed = true;
@@ -267,6 +272,16 @@ void Informer::add_index(std::string name, IndexFunction function) {
   for (const Entry& entry : state_->objects) {
     index.insert(&entry, state_->index_keys(index, &entry, *entry.second));
   }
+}
+
+void Informer::set_transform(ObjectPtr (*transform)(const ObjectPtr&)) {
+  state_->transform = transform;
+}
+
+ObjectPtr only_metadata(const ObjectPtr& object) {
+  api::Value metadata = object->metadata();
+  metadata.erase("annotations");
+  return api::Object::make(api::Value::object({{"metadata", std::move(metadata)}}));
 }
 
 void Informer::add_handler(Handler handler) {

@@ -18,6 +18,9 @@
 
 namespace skiff::client {
 
+// A transform: a copy with only the metadata, less annotations and managedFields.
+ObjectPtr only_metadata(const ObjectPtr& object);
+
 class Informer {
  public:
   // previous is null for an added object, current null for a deleted one.
@@ -30,6 +33,9 @@ class Informer {
   Informer(const Informer&) = delete;
   Informer& operator=(const Informer&) = delete;
 
+  // Caches the result of `transform` in place of each object, so that the store can page out what
+  // the reader does not need. Call it before the start, and not on a shared informer.
+  void set_transform(ObjectPtr (*transform)(const ObjectPtr&));
   // Also indexes the objects that are already cached. Does nothing if the name exists.
   void add_index(std::string name, IndexFunction function);
   // Handlers added after the first sync are called for every cached object. Handlers must outlive

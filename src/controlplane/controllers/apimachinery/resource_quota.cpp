@@ -132,6 +132,9 @@ Task<Result<void>> ResourceQuotaController::open_sources(std::set<GroupResource>
     if (const auto ref = ref_of(group_resource); ref && !sources_.contains(group_resource)) {
       Informer& own = own_sources_.try_emplace(group_resource, context_.env, *context_.client, *ref)
                           .first->second;
+      // Of these resources, only claims have a usage besides their number.
+      if (ref->resource != "persistentvolumeclaims" && ref->resource != "resourceclaims")
+        own.set_transform(client::only_metadata);
       track_usage(own);
       own.start_scoped(*group_);
     }

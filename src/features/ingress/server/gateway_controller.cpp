@@ -77,6 +77,10 @@ class GatewayController final : public controllers::LoopController {
                  controllers::affects_node_addresses(before, now, kPortsAnnotation);
         },
         [this] { return controllers::batch_period(nodes_.size()); });
+    config_maps_.untyped().set_transform([](const api::ObjectPtr& map) {
+      const bool has_bundle = !corev1::ConfigMap(map->root()).data()["ca.crt"].empty();
+      return has_bundle ? map : client::only_metadata(map);
+    });
     watches(config_maps_, [this, key](auto map) {
       return ca_references_.contains(map.key()) ? key : NamespacedName();
     });
