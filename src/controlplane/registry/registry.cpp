@@ -190,9 +190,10 @@ Result<Listing> Registry::list(const Target& target, const ListOptions& options)
   return read_list(*state_->core, target, options);
 }
 
-Result<std::unique_ptr<Watcher>> Registry::watch(const Target& target, const ListOptions& options) {
+Result<std::unique_ptr<Watcher>> Registry::watch(const Target& target, const ListOptions& options,
+                                                 store::Detail detail) {
   if (converts_by_webhook(*target.resource)) return watch_converted(*state_->core, target, options);
-  return start_watch(*state_->core, target, options);
+  return start_watch(*state_->core, target, options, detail);
 }
 
 Task<Result<void>> Registry::catch_up() { return state_->core->barrier.wait(); }

@@ -58,7 +58,8 @@ void Pager::replace(const Item* previous, const Record& record) {
                                                 .value = std::move(*summary),
                                                 .created = current->created,
                                                 .modified = current->modified,
-                                                .attributes = current->attributes});
+                                                .attributes = current->attributes,
+                                                .is_summary = true});
   }
 }
 

@@ -62,10 +62,16 @@ def test_concurrent_watches_in_protobuf_get_whole_values(admin):
 
 @pytest.mark.full
 @pytest.mark.isolated
-def test_tables_and_metadata_lists_leave_values_on_disk(admin):
-    data = create_large_secret(admin, "cold")
-    wait_until_paged_out(admin)
-    assert list_as(admin, TABLE, "secret")["rows"][0]["cells"][:3] == ["cold", "Opaque", 1]
-    assert len(list_as(admin, METADATA, "secret", labelSelector="!a")["items"]) == 1
-    assert metric_value(admin.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
-    assert admin.list("secret")[0]["data"] == data
+def test_only_readers_of_a_value_bring_it_back_from_disk(api):
+    api.create(manifest("ResourceQuota", "count", spec={"hard": {"secrets": "9"}}))
+    data = create_large_secret(api, "cold")
+    wait_until_paged_out(api)
+    assert list_as(api, TABLE, "secret")["rows"][0]["cells"][:3] == ["cold", "Opaque", 1]
+    assert len(list_as(api, METADATA, "secret", labelSelector="!a")["items"]) == 1
+    assert api.list("secret", labelSelector="owner=helm") == []
+    watch = api.path("secret", watch=1, timeoutSeconds=1)
+    assert '"name":"cold"' in api.request("GET", watch, headers={"Accept": TABLE}).text
+    assert api.request("GET", watch + "&sendInitialEvents=false&resourceVersionMatch=NotOlderThan").text == ""
+    api.wait("quota", "count", lambda quota: quota["status"]["used"] == {"secrets": "1"})
+    assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
+    assert api.list("secret", labelSelector="!a")[0]["data"] == data

@@ -256,7 +256,9 @@ class Registry {
   // continuing the list inconsistently.
   Result<ItemPtr> get(const Target& target, const ListOptions& options = {}) const;
   Result<Listing> list(const Target& target, const ListOptions& options) const;
-  Result<std::unique_ptr<Watcher>> watch(const Target& target, const ListOptions& options);
+  // `detail` applies to the initial events.
+  Result<std::unique_ptr<Watcher>> watch(const Target& target, const ListOptions& options,
+                                         store::Detail detail = store::Detail::whole);
 
   // The same, but linearizable where the API promises it, and at any revision that the log retains,
   // not only at those in memory. GET supports resourceVersionMatch=Exact here.

@@ -32,6 +32,7 @@ struct Item {
   // The decoded `value` (an api::Object), cached so that readers share one copy. Weak, so that it
   // is freed when unused.
   mutable WeakSlot decoded;
+  bool is_summary = false;      // see Detail
   mutable bool intact = false;  // `value` was decoded once; access it through std::atomic_ref
   // Identifies the version of its CRD for which a custom object was found to need no repair,
   // pruning or defaults; 0 for none. Access it through std::atomic_ref.

@@ -185,11 +185,9 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   http::Buffers body;
   if (c->info.name.empty()) {
     if (!c->resource->allows(api::kList)) co_return method_not_allowed();
-    const bool whole =
-        format.form.shape == Shape::object || format.include == IncludeObject::object;
-    const auto detail = whole ? store::Detail::whole : store::Detail::summary;
-    SKIFF_CO_TRY(registry::Listing listing,
-                 co_await registry_.fetch_list(std::move(target), options, kCaughtUp, detail));
+    SKIFF_CO_TRY(
+        registry::Listing listing,
+        co_await registry_.fetch_list(std::move(target), options, kCaughtUp, format.detail()));
     SKIFF_CO_TRY(body, co_await encode_response(c, format, std::move(listing)));
   } else {
     const api::Subresource* sub = c->resource->subresource(c->info.subresource);

@@ -15,6 +15,12 @@ struct ResponseFormat {
   api::ResourcePtr resource;  // null for documents that are never tables
   IncludeObject include = IncludeObject::metadata;
   WallTime now{};
+
+  // How much of each object the response needs.
+  store::Detail detail() const {
+    const bool whole = form.shape == Shape::object || include == IncludeObject::object;
+    return whole ? store::Detail::whole : store::Detail::summary;
+  }
 };
 
 // Fails with not_acceptable if the shape does not fit, such as a list shape for an object.

@@ -86,7 +86,7 @@ QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::str
 
 // Counts every object of the kind, for one account or for all.
 void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
-  const auto objects = store_.range(usage.range);
+  const auto objects = store_.range(usage.range, 0, 0, store::Detail::summary);
   if (!objects) return;
   if (!usage.watch || only == nullptr) {
     store::WatchOptions options;

@@ -359,6 +359,18 @@ Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   co_return false;
 }
 
+Task<Result<void>> replace_summaries(store::Store* store, Listing* listing) {
+  for (ItemPtr& item : listing->items) {
+    if (!item->is_summary) continue;
+    co_await store->page_in(store::Range::key(item->key));
+    Result<ItemPtr> whole = store->get(item->key);
+    if (!whole || (*whole)->modified != item->modified)
+      whole = co_await store->get_at(item->key, listing->revision);
+    SKIFF_CO_TRY(item, std::move(whole));
+  }
+  co_return Result<void>();
+}
+
 }  // namespace
 
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
@@ -372,8 +384,8 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options,
                                    store::Detail detail) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
-  r.detail = detail;
-  co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0, detail);
+  r.detail = r.selection.everything() ? detail : store::Detail::summary;
+  co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0, r.detail);
   Result<bool> more = false;
   if (r.selection.everything()) {
     more = collect_matches(*core, r);
@@ -382,6 +394,9 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   }
   if (!more && r.point.at != 0 && r.point.at < core->store.window()) {
     more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+  }
+  if (more && r.detail != detail) {
+    if (auto read = co_await replace_summaries(&core->store, &r.out); !read) more = read.error();
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
   std::size_t work = 0;

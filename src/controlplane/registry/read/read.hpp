@@ -8,7 +8,8 @@ namespace skiff::registry {
 Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options);
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options);
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
-                                             const ListOptions& options);
+                                             const ListOptions& options,
+                                             store::Detail detail = store::Detail::whole);
 
 // Read at any retained revision, from the log if it is no longer in memory.
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options);

@@ -193,7 +193,7 @@ Error watch_expired(Revision requested, Revision oldest) {
 }
 
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
-                                             const ListOptions& options) {
+                                             const ListOptions& options, store::Detail detail) {
   const api::Resource& served = *target.resource;
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
@@ -209,7 +209,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   const Revision newest = core.store.revision();
   if (list_first) {
     if (requested > newest) return errors::future_revision(requested, newest);
-    SKIFF_TRY(store::Page page, core.store.range(watch_options.range));
+    SKIFF_TRY(store::Page page, core.store.range(watch_options.range, 0, 0, detail));
     known = page.revision;
     initial = std::move(page.items);
   } else if (requested == 0) {
