@@ -61,8 +61,11 @@ export function useModal() {
   useLayoutEffect(() => {
     const before = document.activeElement as HTMLElement;
     dialog.current!.showModal();
-    // The page is inert until the dialog has been removed.
-    return () => queueMicrotask(() => (before.isConnected ? before : document.querySelector("main"))?.focus());
+    // The page is inert until the dialog has been removed. But Escape closes it earlier, and the user may have moved on.
+    return () =>
+      queueMicrotask(() => {
+        if (document.activeElement === document.body) (before.isConnected ? before : document.querySelector("main"))?.focus();
+      });
   }, []);
   return dialog;
 }

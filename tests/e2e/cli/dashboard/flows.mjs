@@ -374,6 +374,12 @@ const flows = {
     await page.keyboard.press("Control+a");
     await page.keyboard.type("other");
     await listed("other");
+    // The focus moves between the closing of a dialog and its event.
+    await page.keyboard.press("Control+k");
+    await page.locator(".palette").evaluate((dialog) => (dialog.close(), document.querySelector(".rows").focus()));
+    await page.locator(".palette").waitFor({ state: "detached" });
+    await focused(".rows");
+    await page.keyboard.press("/");
     await page.keyboard.press("Enter");
     await page.locator("h1", { hasText: "other" }).waitFor();
     await focused("main");
@@ -533,7 +539,7 @@ for (const [name, flow] of chosen) {
     console.log("ok    " + name);
   } catch (error) {
     failed++;
-    console.log(`FAIL  ${name}: ${error.message}`);
+    console.log(`FAIL  ${name}: ${error.stack}`);
     await shot(name);
   }
 }
