@@ -29,11 +29,13 @@ def shims(server):
     return [start_shim(server, name) for name in "ab"]
 
 
+@pytest.mark.release_build
 def test_shim_stays_within_its_budget(shims):
     for shim in shims:
         assert int(re.search(r"Anonymous: +(\d+)", text_of(f"{shim}/smaps_rollup"))[1]) <= PRIVATE_KB
 
 
+@pytest.mark.release_build
 def test_shims_share_the_file_but_not_addresses(server, shims):
     assert os.path.samefile(*(f"{shim}/exe" for shim in shims))
     assert len({text_of(f"{process}/maps").split("-")[0] for process in (*shims, f"/proc/{server.process.pid}")}) == 3
@@ -45,6 +47,7 @@ def test_program_cannot_be_changed(shims, change, arguments):
         change(f"{shims[0]}/exe", *arguments)
 
 
+@pytest.mark.release_build
 def test_pods_start_if_the_program_is_refused(server, shims):
     with server.traced("--trace=execveat", "--inject=execveat:error=EACCES:when=1"):
         shim = start_shim(server, "refused")
@@ -53,6 +56,7 @@ def test_pods_start_if_the_program_is_refused(server, shims):
     assert not is_whole_binary(start_shim(server, "accepted"))
 
 
+@pytest.mark.release_build
 def test_busy_program_file_is_created_again(server, shims):
     server.restart()
     wait_exec(server.api, "a")
