@@ -63,8 +63,8 @@ def test_concurrent_watches_in_protobuf_get_whole_values(admin):
 @pytest.mark.full
 @pytest.mark.isolated
 def test_only_readers_of_a_value_bring_it_back_from_disk(api):
-    api.create(manifest("ResourceQuota", "count", spec={"hard": {"secrets": "9"}}))
     data = create_large_secret(api, "cold")
+    api.create(manifest("ResourceQuota", "count", spec={"hard": {"secrets": "9"}}))
     wait_until_paged_out(api)
     assert list_as(api, TABLE, "secret")["rows"][0]["cells"][:3] == ["cold", "Opaque", 1]
     assert len(list_as(api, METADATA, "secret", labelSelector="!a")["items"]) == 1
@@ -72,6 +72,7 @@ def test_only_readers_of_a_value_bring_it_back_from_disk(api):
     watch = api.path("secret", watch=1, timeoutSeconds=1)
     assert '"name":"cold"' in api.request("GET", watch, headers={"Accept": TABLE}).text
     assert api.request("GET", watch + "&sendInitialEvents=false&resourceVersionMatch=NotOlderThan").text == ""
-    api.wait("quota", "count", lambda quota: quota["status"]["used"] == {"secrets": "1"})
+    api.create(manifest("Secret", "small"))
+    api.wait("quota", "count", lambda quota: quota["status"]["used"] == {"secrets": "2"})
     assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
     assert api.list("secret", labelSelector="!a")[0]["data"] == data

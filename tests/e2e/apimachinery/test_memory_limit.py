@@ -239,7 +239,8 @@ def test_a_full_namespace_can_be_listed_and_deleted(server, api):
     full.wait("configmap", "kube-root-ca.crt")
     count = 1 + fill(full)
     metadata_only = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
-    page = api.expect(200, "GET", full.path("configmaps", limit=500), headers=metadata_only)
+    assert len(api.expect(200, "GET", full.path("configmaps", limit=500), headers=metadata_only)["items"]) == count
+    page = api.expect(200, "GET", full.path("configmaps", limit=500))
     assert len(page["items"]) < 20 and len(page["items"]) + page["metadata"]["remainingItemCount"] == count
     api.delete("namespace", "full", wait=False)
     api.wait_gone("namespace", "full", seconds=180)
