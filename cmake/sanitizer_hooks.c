@@ -9,13 +9,14 @@
 #include <unistd.h>
 
 static int report_fd = -1;
-static int is_helper = 0;
+static int skips_leak_check = 0;
 
 // Shims and other helper processes start with an empty environment, and use the default file.
 __attribute__((constructor)) static void open_report_file(int argc, char** argv) {
   const char* command = argc > 1 ? argv[1] : "";
-  is_helper = strcmp(command, "shim") == 0 || strcmp(command, "unpack-layer") == 0 ||
-              strcmp(command, "ingress-proxy") == 0;
+  skips_leak_check = strcmp(command, "shim") == 0 || strcmp(command, "unpack-layer") == 0 ||
+                     strcmp(command, "ingress-proxy") == 0 ||
+                     (strcmp(command, "node") == 0 && argc > 2 && strcmp(argv[2], "shell") == 0);
   const char* path = getenv("SKIFF_SANITIZER_REPORTS");
   const int fd =
       open(path ? path : SKIFF_DEFAULT_REPORTS, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0666);
@@ -31,8 +32,9 @@ void __sanitizer_on_print(const char* text) {
   syscall(SYS_write, report_fd, text, end - text);
 }
 
-// LeakSanitizer needs ptrace and /proc, which confined helper processes do not have.
-int __lsan_is_turned_off(void) { return is_helper; }
+// LeakSanitizer needs ptrace and /proc, which confined helper processes do not have. In `node
+// shell`, its tracer would start in another PID namespace, and the process would never exit.
+int __lsan_is_turned_off(void) { return skips_leak_check; }
 
 /* By default the sanitizers lower RLIMIT_CORE, which containers would inherit. */
 const char* __asan_default_options(void) {
