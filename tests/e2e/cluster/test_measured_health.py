@@ -299,6 +299,7 @@ def test_check_starts_a_container_and_removes_it(server):
     wait_for("its removal", lambda: not list(pathlib.Path("/run").glob("skiff-check*")))
     # Every other requirement is met.
     inject = "strace -f -o /dev/null --trace=pivot_root --inject=pivot_root:error=EINVAL".split()
+    inject += ["-E", "LSAN_OPTIONS=detect_leaks=0"]  # the leak check needs ptrace
     done = run(*inject, SKIFF, "check", "--data-dir", server.data, ok=False)
     assert done.returncode == 1 and re.search("^MISS +container: ", done.stdout, re.M)
 
