@@ -5,24 +5,25 @@
 #include <fmt/format.h>
 
 #include <cstdio>
+#include <string>
+#include <utility>
 
 namespace skiff {
 
-void vprint_to(std::FILE* stream, fmt::string_view format, fmt::format_args arguments);
-
 template <class... T>
 void print_to(std::FILE* stream, fmt::format_string<T...> format, T&&... arguments) {
-  vprint_to(stream, format, fmt::make_format_args(arguments...));
+  const std::string text = fmt::format(format, std::forward<T>(arguments)...);
+  std::fwrite(text.data(), 1, text.size(), stream);
 }
 
 template <class... T>
 void print_out(fmt::format_string<T...> format, T&&... arguments) {
-  vprint_to(stdout, format, fmt::make_format_args(arguments...));
+  print_to(stdout, format, std::forward<T>(arguments)...);
 }
 
 template <class... T>
 void print_err(fmt::format_string<T...> format, T&&... arguments) {
-  vprint_to(stderr, format, fmt::make_format_args(arguments...));
+  print_to(stderr, format, std::forward<T>(arguments)...);
 }
 
 }  // namespace skiff
