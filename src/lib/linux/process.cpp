@@ -95,9 +95,9 @@ constexpr const char* kEmbeddedProgramName = "skiff";
     ::syscall(SYS_execveat, program_mount, kEmbeddedProgramName, argv, envp, 0);
   }
   const int exe = open_self_read_only().release();
-  if (exe >= 0) ::syscall(SYS_execveat, exe, "", argv, envp, AT_EMPTY_PATH);
-  ::execve("/proc/self/exe", argv, envp);
-  ::_exit(127);
+  if (exe >= 0) ::dup3(exe, 5, O_CLOEXEC);  // not execveat(), which TOMOYO fails without /dev/fd
+  ::execve(exe >= 0 ? "/proc/self/fd/5" : "/proc/self/exe", argv, envp);
+  fail_in_child("failed to execute skiff's executable\n");
 }
 
 // A separate function, because a vfork child must not modify the parent's variables. vfork avoids

@@ -49,7 +49,7 @@ def test_program_cannot_be_changed(shims, change, arguments):
 
 @pytest.mark.release_build
 def test_pods_start_if_the_program_is_refused(server, shims):
-    with server.traced("--trace=execveat", "--inject=execveat:error=EACCES:when=1"):
+    with server.traced("--trace=execveat", "--inject=execveat:error=EACCES"):
         shim = start_shim(server, "refused")
     assert is_whole_binary(shim), "the execution was not refused, so this test proves nothing"
     assert os.statvfs(f"{shim}/exe").f_flag & os.ST_RDONLY
