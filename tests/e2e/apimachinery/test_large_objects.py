@@ -1,6 +1,8 @@
 """Tables and metadata lists are made from the summaries of large objects, which no other response may show."""
 import base64
 import concurrent.futures
+import contextlib
+import json
 
 import pytest
 
@@ -47,6 +49,74 @@ def test_all_forms_of_a_list_agree(admin, written):
     assert whole["object"] == {"kind": kind, "apiVersion": stored["apiVersion"], **item} == stored
     assert row["cells"][:-1] == whole["cells"][:-1]  # the last is the age
     assert row["object"]["metadata"] == partial["metadata"] == stored["metadata"]
+
+
+def define(api, kind, *paths):
+    """Creates a CRD with a printer column for each path, a default, and a selectable field."""
+    spec = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    schema = {
+        "type": "object",
+        "properties": {
+            "spec": {**spec, "properties": {"project": {"type": "string", "default": "none"}}},
+            "status": {**spec, "properties": {"parts": {**spec, "properties": {"id": {"type": "string"}}}}},
+        },
+    }
+    version = {**CRD["versions"][0], "schema": {"openAPIV3Schema": schema}}
+    version["additionalPrinterColumns"] = [{"name": path, "type": "string", "jsonPath": path} for path in paths]
+    version["selectableFields"] = [{"jsonPath": ".status.parts.id"}]
+    definition = {**CRD, "names": {"kind": kind, "plural": kind.lower()}, "versions": [version]}
+    name = f"{kind.lower()}.example.com"
+    api.create(manifest("CustomResourceDefinition", name, "apiextensions.k8s.io/v1", spec=definition))
+    api.wait_condition("crd", name, "Established")
+
+
+def application(kind, items=3000):
+    status = {
+        "conditions": [{"type": "Ready", "status": "True"}],
+        "resources": [{"name": f"resource-{i}", "message": "x" * 300} for i in range(items)],
+        "parts": {"id": "7", **{f"part-{i}": "y" * 100 for i in range(200)}},
+        "a[b": "z" * 5000,
+    }
+    return manifest(kind, "app", "example.com/v1", spec={"text": TEXT}, status=status)
+
+
+COLUMNS = {
+    "Small": '.status.conditions[?(@.type=="Ready")].status',
+    "Defaulted": ".spec.project",
+    "Element": ".status.resources[7].name",
+    "Member": ".status.parts.id",
+    "Text": ".spec.text",
+    "Parent": ".spec",
+    "Descendant": "..id",
+    "Wildcard": ".status.*.id",
+    "Escaped": r".status.a\[b",
+}
+
+
+@pytest.mark.parametrize("kind", COLUMNS)
+def test_a_column_shows_any_part_of_a_large_custom_resource(admin, kind):
+    define(admin, kind, COLUMNS[kind])
+    stored = admin.create(application(kind, 300))
+    (whole,) = list_as(admin, TABLE, kind, includeObject="Object")["rows"]
+    assert whole["object"] == stored and whole["cells"][1]
+    for query in {}, {"labelSelector": "!a"}, {"fieldSelector": "status.parts.id=7"}:
+        assert [row["cells"] for row in list_as(admin, TABLE, kind, **query)["rows"]] == [whole["cells"]]
+        assert admin.list(kind, **query) == [stored]
+    with contextlib.closing(admin.connect()) as connection:
+        connection.request("GET", admin.path(kind, watch=1), headers={**admin.headers, "Accept": TABLE})
+        assert json.loads(connection.getresponse().readline())["object"]["rows"][0]["cells"] == whole["cells"]
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_table_leaves_a_large_custom_resource_on_disk(api):
+    define(api, "Cold", COLUMNS["Small"])
+    api.create(application("Cold"))
+    wait_until_paged_out(api)
+    assert list_as(api, TABLE, "Cold")["rows"][0]["cells"] == ["app", "True"]
+    assert len(list_as(api, METADATA, "Cold")["items"]) == 1
+    assert api.list("Cold", labelSelector="a") == []
+    assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
 
 
 def test_concurrent_watches_in_protobuf_get_whole_values(admin):

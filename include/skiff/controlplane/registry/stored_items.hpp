@@ -17,8 +17,8 @@ bool is_stored_as_other(const api::Resource& served);
 ItemPtr checked_item(const api::Resource& served, const ItemPtr& item);
 
 // For PagingOptions::summarize: what tables, selectors and metadata lists need of a large object.
-// That is a Secret or ConfigMap with empty values, or a CRD without its spec. Other kinds have no
-// summary, and neither has an object of which much would remain.
+// That is a Secret or ConfigMap with empty values, a CRD with an empty spec, or a custom resource
+// without its large parts. Other kinds have none, nor has an object of which much would remain.
 std::optional<std::string> summary_of(const store::Item& item);
 
 // The most bytes of objects that one response, such as a page of a list, should hold.

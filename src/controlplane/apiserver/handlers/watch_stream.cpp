@@ -369,15 +369,15 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   const TimePoint end = env_.clock->now() + request.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();
+  const auto detail = target.resource->custom ? store::Detail::whole : format.detail();
   Result<void> allowed;
   if (const store::Revision past = registry::watch_revision(request.options)) {
     allowed = co_await history_access_.check_watch(c, past);
   } else if (request.options.send_initial_events != false &&
              request.options.field_selector.find("metadata.name") == std::string::npos) {
-    co_await registry_.store().page_in(registry::key_range(target), 0, format.detail());
+    co_await registry_.store().page_in(registry::key_range(target), 0, detail);
   }
-  auto watcher =
-      allowed ? registry_.watch(target, request.options, format.detail()) : allowed.error();
+  auto watcher = allowed ? registry_.watch(target, request.options, detail) : allowed.error();
   if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
   std::unique_ptr<WatchSocket> socket;
   if (http::is_websocket_request(c->request)) {

@@ -359,13 +359,20 @@ Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   co_return false;
 }
 
-Task<Result<void>> replace_summaries(store::Store* store, Listing* listing) {
+// Replaces the summaries that lack a part of what the reader needs.
+Task<Result<void>> replace_summaries(const Core* core, const api::Resource* served,
+                                     store::Detail needed, Listing* listing) {
+  const auto has_columns = summary_has_columns(*served);
+  std::size_t work = 0;
   for (ItemPtr& item : listing->items) {
     if (!item->is_summary) continue;
-    co_await store->page_in(store::Range::key(item->key));
-    Result<ItemPtr> whole = store->get(item->key);
+    work += item->value.size();
+    if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
+    if (needed == store::Detail::summary && has_columns(*item)) continue;
+    co_await core->store.page_in(store::Range::key(item->key));
+    Result<ItemPtr> whole = core->store.get(item->key);
     if (!whole || (*whole)->modified != item->modified)
-      whole = co_await store->get_at(item->key, listing->revision);
+      whole = co_await core->store.get_at(item->key, listing->revision);
     SKIFF_CO_TRY(item, std::move(whole));
   }
   co_return Result<void>();
@@ -385,6 +392,8 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
                                    store::Detail detail) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
   r.detail = r.selection.everything() ? detail : store::Detail::summary;
+  // A summary may lack the selectable fields of a CRD.
+  if (target.resource->custom && !options.field_selector.empty()) r.detail = store::Detail::whole;
   co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0, r.detail);
   Result<bool> more = false;
   if (r.selection.everything()) {
@@ -395,8 +404,9 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   if (!more && r.point.at != 0 && r.point.at < core->store.window()) {
     more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   }
-  if (more && r.detail != detail) {
-    if (auto read = co_await replace_summaries(&core->store, &r.out); !read) more = read.error();
+  if (more && std::ranges::any_of(r.out.items, &store::Item::is_summary)) {
+    const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r.out);
+    if (!read) more = read.error();
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
   std::size_t work = 0;

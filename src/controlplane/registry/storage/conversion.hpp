@@ -18,5 +18,7 @@ void to_served(const api::Resource& served, api::Value& doc);
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
 // Estimates the cost of served_item(), in the unit of Pacer.
 std::size_t conversion_work(const api::Resource& served, const store::Item& item);
+// Returns a test of whether a result of summary_of() has all that the columns of `served` read.
+std::function<bool(const store::Item&)> summary_has_columns(const api::Resource& served);
 
 }  // namespace skiff::registry
