@@ -32,7 +32,7 @@ include(cmake/modules.cmake)
 # Each module and the modules it may depend on, lowest first (docs/ARCHITECTURE.md).
 skiff_module(lib/base                 LIBS skiff::asio skiff::context skiff::fmt)
 skiff_module(lib/linux                COLD MODULES base LIBS skiff::seccomp)
-skiff_module(lib/http                 MODULES base LIBS skiff::tls skiff::zlib skiff::http2)
+skiff_module(lib/http                 MODULES base LIBS skiff::tls skiff::zlib skiff::deflate skiff::http2)
 skiff_module(lib/grpc                 COLD MODULES http)
 skiff_module(lib/pki                  COLD MODULES base LIBS skiff::tls skiff::crypt)
 skiff_module(api                      MODULES base LIBS skiff::rapidjson skiff::yaml skiff::re2)

@@ -1,10 +1,9 @@
 #include "write.hpp"
 
-#include <zlib.h>
-
-#include "skiff/lib/base/text.hpp"
+#include <libdeflate.h>
 
 #include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::http {
 namespace {
@@ -110,56 +109,32 @@ bool accepts_gzip(const Headers& headers) noexcept {
 }
 
 std::string gzip(const Buffers& body) {
-  z_stream z{};
-  constexpr int kGzipWindow = 15 + 16;  // largest window, gzip wrapping
-  SKIFF_ENSURE(deflateInit2(&z, kGzipLevel, Z_DEFLATED, kGzipWindow, 8, Z_DEFAULT_STRATEGY) == Z_OK,
-               "failed to initialize zlib");
-  std::string out(total_size(body) / 4 + 4096, '\0');
-  std::size_t used = 0;
-  const auto deflate_all = [&](int flush) {
-    for (;;) {
-      if (used == out.size()) out.resize(out.size() * 2);
-      const std::size_t capacity = std::min<std::size_t>(out.size() - used, UINT32_MAX);
-      z.next_out = reinterpret_cast<Bytef*>(out.data() + used);
-      z.avail_out = static_cast<uInt>(capacity);
-      const int state = deflate(&z, flush);
-      used = z.total_out;
-      if (flush == Z_FINISH ? state == Z_STREAM_END : z.avail_in == 0 && z.avail_out > 0) return;
-    }
-  };
-  // zlib is ten times slower for data without repetitions, such as Helm's release Secrets. So the
-  // input that follows a block which hardly shrank is stored without compression.
-  constexpr std::size_t kSliceBytes = 4096, kStoredBytes = 512 * 1024;
-  bool storing = false;
-  std::size_t input = 0, block_begin = 0;
-  for (const Buffer& b : body) {
-    for (std::size_t at = 0; at < b.size(); at += kSliceBytes) {
-      const std::string_view piece = b.bytes().substr(at, kSliceBytes);
-      z.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(piece.data()));  // NOLINT: only read
-      z.avail_in = static_cast<uInt>(piece.size());
-      deflate_all(Z_NO_FLUSH);
-      input += piece.size();
-      if (storing ? input < kStoredBytes : used - block_begin < kSliceBytes) continue;
-      if (storing || used - block_begin > input / 5 * 3) {
-        deflate_all(Z_BLOCK);  // so that deflateParams() needs no space
-        storing = !storing;
-        deflateParams(&z, storing ? Z_NO_COMPRESSION : kGzipLevel, Z_DEFAULT_STRATEGY);
-        used = z.total_out;
-      }
-      input = 0;
-      block_begin = used;
-    }
-  }
-  deflate_all(Z_FINISH);
-  deflateEnd(&z);
-  out.resize(used);
+  const std::unique_ptr<libdeflate_compressor, decltype(&libdeflate_free_compressor)> state(
+      libdeflate_alloc_compressor(kGzipLevel), libdeflate_free_compressor);
+  if (!state) throw std::bad_alloc();
+  const std::string in = join(body);
+  const std::size_t bound = libdeflate_gzip_compress_bound(state.get(), in.size());
+  const auto out = std::make_unique_for_overwrite<char[]>(bound);  // most pages stay untouched
+  return {out.get(), libdeflate_gzip_compress(state.get(), in.data(), in.size(), out.get(), bound)};
+}
+
+std::string gunzip(std::string_view compressed) {
+  const std::unique_ptr<libdeflate_decompressor, decltype(&libdeflate_free_decompressor)> state(
+      libdeflate_alloc_decompressor(), libdeflate_free_decompressor);
+  if (!state) throw std::bad_alloc();
+  std::uint32_t size = 0;  // little-endian, like every target
+  compressed.copy(reinterpret_cast<char*>(&size), sizeof size, compressed.size() - sizeof size);
+  std::string out(size, '\0');
+  const auto result = libdeflate_gzip_decompress(state.get(), compressed.data(), compressed.size(),
+                                                 out.data(), size, nullptr);
+  SKIFF_ENSURE(result == LIBDEFLATE_SUCCESS, "failed to decompress the result of gzip()");
   return out;
 }
 
 bool should_compress(const Response& response) noexcept {
   // The plain body shares the store's memory, but its compressed copy does not.
   const std::size_t size = total_size(response.body);
-  return response.compressible && size > kMinGzipBytes && size < MemoryMonitor::available() / 32 &&
+  return response.compressible && size > kMinGzipBytes && size < MemoryMonitor::available() / 64 &&
          !response.headers.has("Content-Encoding");
 }
 

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "skiff/lib/base/task.hpp"
-#include "skiff/lib/http/message.hpp"
+#include "skiff/lib/http/gzip.hpp"
 
 namespace skiff::http {
 
@@ -32,9 +32,6 @@ constexpr std::string_view kLastChunk = "0\r\n\r\n";
 // "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110 section 5.6.7).
 std::string http_date(WallTime time);
 
-// Whether Accept-Encoding allows gzip (RFC 9110 section 12.5.3).
-bool accepts_gzip(const Headers& headers) noexcept;
-std::string gzip(const Buffers& body);
 bool should_compress(const Response& response) noexcept;
 // Compresses off the event loop. `response` must outlive the call.
 Task<void> compress(BlockingPool* pool, Response* response);
