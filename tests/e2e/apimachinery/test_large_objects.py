@@ -2,11 +2,12 @@
 import base64
 import concurrent.futures
 import contextlib
+import gzip
 import json
 
 import pytest
 
-from common import metric_value
+from common import metric_value, wait_for
 from manifests import manifest
 from paging import BYTES, create_large_secret, wait_until_paged_out
 
@@ -117,6 +118,20 @@ def test_a_table_leaves_a_large_custom_resource_on_disk(api):
     assert len(list_as(api, METADATA, "Cold")["items"]) == 1
     assert api.list("Cold", labelSelector="a") == []
     assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
+
+
+def test_a_cached_openapi_document_follows_its_crd(admin):
+    def get(**headers):
+        return admin.request("GET", "/openapi/v3/apis/example.com/v1", headers=headers)
+
+    define(admin, "Described")
+    first, compressed = get(), get(**{"Accept-Encoding": "gzip"})
+    assert "com.example.v1.Described" in first.text and gzip.decompress(compressed.data) == first.data
+    unchanged = {"If-None-Match": first.headers["ETag"]}
+    assert get(**unchanged).status == 304
+    change = {"op": "add", "path": "/spec/versions/0/schema/openAPIV3Schema/description", "value": "Changed."}
+    admin.patch("crd", "described.example.com", [change], type="json")
+    wait_for("the new description", lambda: '"Changed."' in get(**unchanged).text)
 
 
 def test_concurrent_watches_in_protobuf_get_whole_values(admin):

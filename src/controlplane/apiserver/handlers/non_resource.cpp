@@ -116,7 +116,7 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     if (c->info.path == "/openapi/v2") documents = co_await remote_discovery_.openapi_v2();
   }
   if (!c->info.path.starts_with("/openapi/v")) co_return respond(*c, std::move(documents));
-  // OpenAPI documents are built for each request, which takes long with many CRDs.
+  // OpenAPI documents are built on request, which takes long with many CRDs.
   http::Response response;
   std::function<Result<void>()> build = [&]() -> Result<void> {
     SKIFF_TRY(response, respond(*c, std::move(documents)));

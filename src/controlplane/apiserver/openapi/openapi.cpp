@@ -7,6 +7,7 @@
 #include "serializer/negotiation.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/http/gzip.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -83,6 +84,13 @@ Value v2_document(const std::vector<api::ResourcePtr>& resources,
   return doc;
 }
 
+http::Response not_modified(const std::string& etag) {
+  http::Response response;
+  response.status = 304;
+  response.headers.add("ETag", etag);
+  return response;
+}
+
 }  // namespace
 
 std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
@@ -99,6 +107,7 @@ const std::string& OpenApi::digest() {
       catalog_.generation() + aggregator_.generation() + remote_.generation();
   if (generation_ == input_generation) return digest_;
   generation_ = input_generation;
+  compressed_.clear();
   std::string input = version_;
   for (const api::Type* type : api::types()) {
     input += type->name;
@@ -139,30 +148,46 @@ http::Response OpenApi::index() {
   return http::Response::json(200, api::to_json(Value::object({{"paths", std::move(paths)}})));
 }
 
+Result<http::Buffer> OpenApi::compressed_document(const std::string& path,
+                                                  const std::vector<api::ResourcePtr>& resources) {
+  constexpr std::size_t kMaxCachedBytes = 1U << 20U;
+  if (const auto it = compressed_.find(path); it != compressed_.end()) return it->second;
+  const std::uint64_t generation = generation_;
+  const auto custom = with_crds(catalog_, resources);
+  http::Buffer document;
+  SKIFF_CHECK(offload([&] { document = http::gzip({v3_document(resources, custom, version_)}); },
+                      StepOutput::response));
+  std::size_t bytes = document.size();
+  for (const auto& [other, cached] : compressed_) bytes += cached.size();
+  if (bytes > kMaxCachedBytes) compressed_.clear();
+  if (generation == generation_ && document.size() <= kMaxCachedBytes) compressed_[path] = document;
+  return document;
+}
+
 std::optional<http::Response> OpenApi::group_document(const http::Request& request) {
   const std::string_view path = std::string_view(request.path).substr(sizeof("/openapi/v3/") - 1);
   const auto resources = resources_below(path);
   if (resources.empty()) return std::nullopt;
-  const auto custom = with_crds(catalog_, resources);
-  const std::string hash = digest();
-  http::Response response;
-  const Result<void> built = offload(
-      [&] { response = http::Response::json(200, v3_document(resources, custom, version_)); },
-      StepOutput::response);
-  if (!built) return status_response(built.error());
-  response.headers.add("ETag", "\"" + hash + "\"");
+  const std::string hash = digest(), etag = "\"" + hash + "\"";
+  if (request.headers.get("If-None-Match") == etag) return not_modified(etag);
+  const Result<http::Buffer> compressed = compressed_document(request.path, resources);
+  if (!compressed) return status_response(compressed.error());
+  http::Response response = http::Response::make(200, "application/json", {*compressed});
+  if (http::accepts_gzip(request.headers)) {
+    response.headers.add("Content-Encoding", "gzip");
+  } else {
+    const auto expand = [&] { response.body = {http::gunzip(compressed->bytes())}; };
+    if (const auto done = offload(expand); !done) return status_response(done.error());
+  }
+  response.headers.add("Vary", "Accept-Encoding");
+  response.headers.add("ETag", etag);
   if (request.query.get("hash") == hash) response.headers.add("Cache-Control", "public, immutable");
   return response;
 }
 
 http::Response OpenApi::merged_document(const http::Request& request, std::vector<Value> others) {
   const std::string etag = "\"" + digest() + "\"";
-  if (request.headers.get("If-None-Match") == etag) {
-    http::Response unchanged;
-    unchanged.status = 304;
-    unchanged.headers.add("ETag", etag);
-    return unchanged;
-  }
+  if (request.headers.get("If-None-Match") == etag) return not_modified(etag);
   const std::string_view type = response_type(request);
   if (type.empty()) {
     return status_response(

@@ -1,7 +1,8 @@
 // OpenAPI v2 (one document) and v3 (one per group-version, KEP-2896), generated from the catalog on
-// request. The documents are not cached here, because clients cache them by hash.
+// request. Only v3 is cached, compressed, because each kubectl without a cache of its own reads it.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 
@@ -28,6 +29,8 @@ class OpenApi {
  private:
   const std::string& digest();  // changes whenever any document does
   http::Response index();
+  Result<http::Buffer> compressed_document(const std::string& path,
+                                           const std::vector<api::ResourcePtr>& resources);
   std::optional<http::Response> group_document(const http::Request& request);
   http::Response merged_document(const http::Request& request, std::vector<api::Value> others);
 
@@ -39,6 +42,7 @@ class OpenApi {
   std::string version_;
   std::string digest_;
   std::uint64_t generation_ = 0;  // of the digest's inputs
+  std::map<std::string, http::Buffer> compressed_;  // v3 documents of `digest_`, by path
 };
 
 }  // namespace skiff::apiserver
