@@ -52,7 +52,7 @@ def test_all_forms_of_a_list_agree(admin, written):
     assert row["object"]["metadata"] == partial["metadata"] == stored["metadata"]
 
 
-def define(api, kind, *paths):
+def define(api, kind, *paths, type="string"):
     """Creates a CRD with a printer column for each path, a default, and a selectable field."""
     spec = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     schema = {
@@ -63,7 +63,7 @@ def define(api, kind, *paths):
         },
     }
     version = {**CRD["versions"][0], "schema": {"openAPIV3Schema": schema}}
-    version["additionalPrinterColumns"] = [{"name": path, "type": "string", "jsonPath": path} for path in paths]
+    version["additionalPrinterColumns"] = [{"name": path, "type": type, "jsonPath": path} for path in paths]
     version["selectableFields"] = [{"jsonPath": ".status.parts.id"}]
     definition = {**CRD, "names": {"kind": kind, "plural": kind.lower()}, "versions": [version]}
     name = f"{kind.lower()}.example.com"
@@ -118,6 +118,22 @@ def test_a_table_leaves_a_large_custom_resource_on_disk(api):
     assert len(list_as(api, METADATA, "Cold")["items"]) == 1
     assert api.list("Cold", labelSelector="a") == []
     assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
+
+
+@pytest.mark.parametrize(
+    "type, cells",
+    {
+        "string": ["a", "1.5", "<no value>"],
+        "integer": [None, 1, None],
+        "number": [None, 1.5, None],
+        "date": ["<invalid>", None, None],
+    }.items(),
+)
+def test_cells_are_those_of_upstream(admin, type, cells):
+    kind = f"Of{type}"
+    define(admin, kind, ".spec.list[*]", ".spec.fraction", ".spec.nothing", type=type)
+    admin.create(manifest(kind, "a", "example.com/v1", spec={"list": ["a", "b"], "fraction": 1.5, "nothing": None}))
+    assert list_as(admin, TABLE, kind)["rows"][0]["cells"][1:] == cells
 
 
 def test_a_cached_openapi_document_follows_its_crd(admin):

@@ -2,34 +2,34 @@
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/json_path.hpp"
-#include "skiff/lib/base/text.hpp"
+#include "skiff/lib/base/seconds.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
 
-std::string text_of(const Value& v) {
-  return v.is_string() ? std::string(v.as_string().view()) : api::to_json(v);
-}
-
+// As upstream, a cell shows only the first value that the path matches.
 Value cell(const api::Column& column, const Result<api::JsonPath>& path, const Value& object,
            WallTime now, Budget& budget) {
   if (!path) return {};
   const std::vector<const Value*> found = path->find(object, budget);
-  if (found.empty()) return {};
+  if (found.empty() || !budget.spend(found.front()->footprint())) return {};
   const Value& value = *found.front();
   if (column.type == "string") {
-    std::vector<std::string> texts;
-    for (const Value* v : found) {
-      if (!budget.spend(v->footprint())) return {};
-      texts.push_back(text_of(*v));
-    }
-    return join(texts, " ");
+    if (value.is_null()) return "<no value>";
+    return value.is_string() ? std::string(value.as_string().view()) : api::to_json(value);
   }
-  if (column.type == "date") return value.is_string() ? Value(api::age_of(value, now)) : Value();
-  const bool fits = column.type == "boolean"  ? value.is_bool()
-                    : column.type == "number" ? value.is_number()
-                                              : value.is_int();
-  return fits ? value : Value();
+  if (column.type == "date") {
+    if (!value.is_string()) return {};
+    const std::string_view text = value.as_string();
+    const bool valid = text.empty() || text == "null" || parse_clamped_time(text);
+    return valid ? api::age_of(value, now) : "<invalid>";
+  }
+  if (column.type == "boolean") return value.is_bool() ? value : Value();
+  if (!value.is_number()) return {};
+  if (column.type == "number" || value.is_int()) return value;
+  constexpr double kLimit = 0x1p63;
+  return std::abs(value.as_double()) < kLimit ? static_cast<std::int64_t>(value.as_double())
+                                              : INT64_MIN;
 }
 
 }  // namespace

@@ -163,6 +163,7 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   const Form& form = format.form;
   const api::Resource& resource = *format.resource;
   const std::vector<ItemPtr>& items = listing.items;
+  if (form.shape == Shape::partial) return wrong_shape();
   const Value metadata = list_metadata(listing);
   if (form.shape == Shape::table) return encode_as(form, table(format, metadata, items, true));
   const bool partial = form.shape != Shape::object;
