@@ -279,6 +279,22 @@ store::ItemPtr without_editing(const api::Resource& served, const store::ItemPtr
   return make_item(item->key, std::move(json), item->created, item->modified);
 }
 
+// Returns a stored Event in events.k8s.io, or null if it is corrupt. Lists of Events are long, and
+// renaming needs no tree. The group omits the empty strings that core/v1 has.
+store::ItemPtr in_events_group(const store::Item& item) {
+  std::string json = R"({"kind":"Event","apiVersion":"events.k8s.io/v1")";
+  const bool complete = scan::members(item.value, [&](auto quoted, auto value) {
+    std::string_view name = quoted.substr(1, quoted.size() - 2);
+    if (name == "kind" || name == "apiVersion" || value == R"("")") return true;
+    for (const auto& [in_core, in_events] : kEventFieldNames) {
+      if (name == in_core) name = in_events;
+    }
+    json.append(",\"").append(name).append("\":").append(value);
+    return true;
+  });
+  return complete ? make_item(item.key, json + '}', item.created, item.modified) : nullptr;
+}
+
 // Pruning fails only for metadata of the wrong shape, which no document has that was decoded once.
 void prune(const api::Resource& custom, Value& doc) {
   (void)api::decode(*custom.type, doc, nullptr);
@@ -332,6 +348,8 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
     if (!conforms && has_corrupt_top_level(item->value))
       stored = salvage_record(keys::stored(served), *item);
     if (store::ItemPtr result = without_editing(served, stored, conforms)) return result;
+  } else if (served.is("events.k8s.io", "events")) {
+    if (store::ItemPtr result = in_events_group(*item)) return result;
   }
   Value doc = object_of(stored)->root();
   if (doc.empty()) {
