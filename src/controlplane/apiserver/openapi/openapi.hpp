@@ -41,7 +41,7 @@ class OpenApi {
   RemoteDiscovery& remote_;
   std::string version_;
   std::string digest_;
-  std::uint64_t generation_ = 0;  // of the digest's inputs
+  std::uint64_t generation_ = 0;                    // of the digest's inputs
   std::map<std::string, http::Buffer> compressed_;  // v3 documents of `digest_`, by path
 };
 
