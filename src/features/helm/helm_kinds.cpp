@@ -4,7 +4,31 @@
 namespace skiff::helm {
 namespace {
 
-constexpr const char* kDefinitions = R"(
+// The properties that the specs of both kinds have, indented as they are there.
+constexpr const char* kValuesProperties = R"(
+              values: {type: object, x-kubernetes-preserve-unknown-fields: true,
+                  description: "Values as an object; they override valuesContent."}
+              valuesContent: {type: string, description: "Values as YAML text."}
+              valuesSecrets:
+                description: "Secrets with values; they override values and valuesContent, and later
+                  entries override earlier ones."
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name: {type: string, description: "Name of a Secret in the same namespace."}
+                    keys: {type: array, items: {type: string},
+                        description: "Keys that hold values as YAML text; later keys take
+                        precedence. Without keys, the Secret is not used."}
+                    ignoreUpdates: {type: boolean,
+                        description: "If true, the Secret may be missing, and changing it does not
+                        upgrade the release. Defaults to false."})";
+
+}  // namespace
+
+std::vector<Value> helm_definitions() {
+  const std::string values = kValuesProperties;
+  return *api::parse_yaml_stream(R"(
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: helmcharts.helm.cattle.io}
@@ -59,24 +83,7 @@ spec:
                 type: object
                 description: "Individual values; they override all others."
                 additionalProperties: {x-kubernetes-int-or-string: true, anyOf: [{type: integer},
-                    {type: string}]}
-              values: {type: object, x-kubernetes-preserve-unknown-fields: true,
-                  description: "Values as an object; they override valuesContent."}
-              valuesContent: {type: string, description: "Values as YAML text."}
-              valuesSecrets:
-                description: "Secrets with values; they override values and valuesContent, and later
-                  entries override earlier ones."
-                type: array
-                items:
-                  type: object
-                  properties:
-                    name: {type: string, description: "Name of a Secret in the same namespace."}
-                    keys: {type: array, items: {type: string},
-                        description: "Keys that hold values as YAML text; later keys take
-                        precedence. Without keys, the Secret is not used."}
-                    ignoreUpdates: {type: boolean,
-                        description: "If true, the Secret may be missing, and changing it does not
-                        upgrade the release. Defaults to false."}
+                    {type: string}]})" + values + R"(
               helmVersion: {type: string, description: "Only v3 is supported."}
               bootstrap: {type: boolean,
                   description: "Runs the Job on a control plane node's host network, even before the
@@ -172,24 +179,7 @@ spec:
             description: "Settings that take precedence over the HelmChart's, except over its
               spec.set."
             type: object
-            properties:
-              values: {type: object, x-kubernetes-preserve-unknown-fields: true,
-                  description: "Values as an object; they override valuesContent."}
-              valuesContent: {type: string, description: "Values as YAML text."}
-              valuesSecrets:
-                description: "Secrets with values; they override values and valuesContent, and later
-                  entries override earlier ones."
-                type: array
-                items:
-                  type: object
-                  properties:
-                    name: {type: string, description: "Name of a Secret in the same namespace."}
-                    keys: {type: array, items: {type: string},
-                        description: "Keys that hold values as YAML text; later keys take
-                        precedence. Without keys, the Secret is not used."}
-                    ignoreUpdates: {type: boolean,
-                        description: "If true, the Secret may be missing, and changing it does not
-                        upgrade the release. Defaults to false."}
+            properties:)" + values + R"(
               failurePolicy: {type: string, enum: [abort, reinstall, retry],
                   description: "If set, replaces the HelmChart's failurePolicy, which decides what
                   happens to a failed release."}
@@ -199,10 +189,7 @@ spec:
               forceConflicts: {type: boolean,
                   description: "If set, replaces the HelmChart's forceConflicts, which overwrites
                   fields of other managers."}
-)";
-
-}  // namespace
-
-std::vector<Value> helm_definitions() { return *api::parse_yaml_stream(kDefinitions); }
+)");
+}
 
 }  // namespace skiff::helm

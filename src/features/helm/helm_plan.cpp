@@ -240,10 +240,8 @@ class Values {
       if (secret.keys().empty() || secret.name() == secret_->name()) continue;
       const auto source = volume_.edit().sources().add().secret().set_name(secret.name());
       for (const auto& key : secret.keys()) {
-        std::string index = fmt::to_string(++number);
-        index.insert(0, 3 - std::min<std::size_t>(index.size(), 3), '0');
-        source.items().add().set_key(key).set_path(prefix + index + "-" + owner +
-                                                   "-ValuesSecret.yaml");
+        source.items().add().set_key(key).set_path(
+            fmt::format("{}{:03}-{}-ValuesSecret.yaml", prefix, ++number, owner));
       }
       if (secret.ignore_updates()) source.set_optional(true);
     }
