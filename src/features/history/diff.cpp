@@ -25,7 +25,6 @@ std::string merge_key_value(const Value& element, std::string_view field) {
 bool is_merge_key(const Value& list, std::string_view field) {
   std::set<std::string> seen;
   for (const Value& element : list.items()) {
-    if (!element.is_object()) return false;
     const std::string id = merge_key_value(element, field);
     if (id.empty() || !seen.insert(id).second) return false;
   }

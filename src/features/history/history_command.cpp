@@ -66,12 +66,8 @@ std::optional<std::string> changes_text(const Change& c, bool show_all) {
   if (c.verb == "deleted" || c.verb == "kept") return "";
   if (c.verb == "created") {
     // Show a new object as a diff against an empty one.
-    Value content = Value::object();
-    for (const api::Member& m : after.members()) {
-      if (m.name != "kind" && m.name != "apiVersion" && m.name != "metadata") {
-        content.set(m.name, m.value);
-      }
-    }
+    Value content = after;
+    for (const char* name : {"kind", "apiVersion", "metadata"}) content.erase(name);
     const Value empty = Value::object();
     return diff_text(differences(empty, content), secret);
   }

@@ -11,6 +11,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/object.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 
@@ -147,15 +148,22 @@ bool has_cluster_ip(const Value& service) {
   return spec.type() != corev1::ServiceType::kExternalName && spec.cluster_ip() != "None";
 }
 
+// `earlier` without its status, and with what the cluster has assigned to `live`, which may be
+// null. Cluster IPs are left as they are.
+Value with_assigned_fields(const Resource& r, const Value& earlier, const Value& live) {
+  Value doc = without_status_and_versions(earlier);
+  copy_identity(doc, live);
+  copy_controller_annotations(doc, live);
+  copy_binding(r, doc, live);
+  if (is_token_secret(r, earlier)) copy_token(doc, live);
+  return doc;
+}
+
 // `doc` without the fields that an undo does not restore.
 Value comparable(const Resource& r, const Value& doc) {
   const Value none;
-  Value out = without_status_and_versions(doc);
-  copy_controller_annotations(out, none);
-  copy_identity(out, none);
+  Value out = with_assigned_fields(r, doc, none);
   if (r.is("", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
-  copy_binding(r, out, none);
-  if (is_token_secret(r, doc)) copy_token(out, none);
   return out;
 }
 
@@ -174,13 +182,9 @@ RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d, Value docu
 }  // namespace
 
 Value document_for_update(const Resource& r, const Value& earlier, const Value& live) {
-  Value doc = without_status_and_versions(earlier);
-  copy_identity(doc, live);
-  copy_controller_annotations(doc, live);
+  Value doc = with_assigned_fields(r, earlier, live);
   if (r.is("", "services") && has_cluster_ip(earlier) && has_cluster_ip(live))
     copy_cluster_ips(doc, live);
-  copy_binding(r, doc, live);
-  if (is_token_secret(r, earlier)) copy_token(doc, live);
   restore_managers(doc, earlier, live);
   api::edit<api::commonv1::Object>(doc).set_status(if_set(api::commonv1::Object(live).status()));
   return doc;
@@ -188,12 +192,8 @@ Value document_for_update(const Resource& r, const Value& earlier, const Value& 
 
 Value document_for_create(const Resource& r, const Value& earlier) {
   const Value none;
-  Value doc = without_status_and_versions(earlier);
-  copy_identity(doc, none);
-  copy_controller_annotations(doc, none);
+  Value doc = with_assigned_fields(r, earlier, none);
   restore_managers(doc, earlier, none);
-  if (is_token_secret(r, earlier)) copy_token(doc, none);
-  copy_binding(r, doc, none);
   if (r.is("batch", "jobs") && !api::batchv1::Job(doc).spec().manual_selector()) {
     // The server generates these from the new UID.
     const auto spec = api::edit<api::batchv1::Job>(doc).spec();
@@ -210,11 +210,6 @@ bool equal_in_restorable_fields(const Resource& r, const Value& earlier, const V
 }
 
 namespace {
-
-bool has_controller(const ResourceObject& d) {
-  return std::ranges::any_of(api::object_meta(d.object).owner_references(),
-                             [](auto owner) { return owner.controller(); });
-}
 
 bool is_ephemeral_claim(const ResourceObject& d) {
   return d.resource->is("", "persistentvolumeclaims") &&
@@ -272,7 +267,7 @@ class Comparison {
     return found == current_.end() ? nullptr : found->second;
   }
   bool is_managed(const ResourceObject& d) const {
-    return has_controller(d) || is_derived(d) || claims_.contains(d);
+    return api::controller_of(d.object) != nullptr || is_derived(d) || claims_.contains(d);
   }
   bool differs(const ResourceObject& earlier) const {
     const ResourceObject* live = current(earlier);
@@ -332,7 +327,7 @@ bool is_derived(const ResourceObject& d) {
   const bool of_api_server = meta.namespace_() == "default" && meta.name() == "kubernetes";
   if (of_api_server && (endpoints || d.resource->is("discovery.k8s.io", "endpointslices")))
     return true;
-  return has_controller(d) &&
+  return api::controller_of(d.object) != nullptr &&
          std::ranges::count(kDerived, std::pair(d.resource->group, d.resource->plural)) > 0;
 }
 
