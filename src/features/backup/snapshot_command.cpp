@@ -16,6 +16,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
@@ -179,12 +180,6 @@ std::string temp_state_path(const std::string& data_dir) {
   return fmt::format("{}/{}{}", data_dir, kSavingPrefix, ::getpid());
 }
 
-// Removes the file on destruction.
-struct TempFile {
-  std::string path;
-  ~TempFile() { ::unlink(path.c_str()); }
-};
-
 std::string encrypted_name(Env env, const SnapshotInfo& info) {
   const std::string owner = snapshot_owner("by-hand", info.cluster);
   return SnapshotName{env.clock->wall(), info.revision, owner}.to_string();
@@ -199,14 +194,15 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
     SKIFF_CO_CHECK(arguments.s3.complete(s3::process_environment()));
   }
   SnapshotArguments plain = arguments;
-  const TempFile state{temp_state_path(arguments.data_dir)};
-  plain.path = state.path;
+  plain.path = temp_state_path(arguments.data_dir);
+  const ScopeExit remove_plain([&] { ::unlink(plain.path.c_str()); });
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
   SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, arguments));
-  const TempFile encrypted{is_remote ? state.path + ".age" : ""};
+  const std::string upload = is_remote ? plain.path + ".age" : "";
+  const ScopeExit remove_upload([&] { ::unlink(upload.c_str()); });
   std::string path = arguments.path.empty() ? encrypted_name(env, info) : arguments.path;
-  if (is_remote) path = encrypted.path;
-  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
+  if (is_remote) path = upload;
+  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, plain.path, path));
   info.bytes = fs::file_size(path);
   if (is_remote) {
     if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
