@@ -83,7 +83,8 @@ spec:
                 type: object
                 description: "Individual values; they override all others."
                 additionalProperties: {x-kubernetes-int-or-string: true, anyOf: [{type: integer},
-                    {type: string}]})" + values + R"(
+                    {type: string}]})" +
+                                 values + R"(
               helmVersion: {type: string, description: "Only v3 is supported."}
               bootstrap: {type: boolean,
                   description: "Runs the Job on a control plane node's host network, even before the
@@ -179,7 +180,8 @@ spec:
             description: "Settings that take precedence over the HelmChart's, except over its
               spec.set."
             type: object
-            properties:)" + values + R"(
+            properties:)" + values +
+                                 R"(
               failurePolicy: {type: string, enum: [abort, reinstall, retry],
                   description: "If set, replaces the HelmChart's failurePolicy, which decides what
                   happens to a failed release."}

@@ -62,9 +62,7 @@ std::string_view health_endpoint(std::string_view path) {
 }
 
 http::Response metrics_response(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
+  return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", {std::move(text)});
 }
 
 }  // namespace
@@ -76,13 +74,9 @@ std::string version_json(const Options& options) {
   Value doc;
   const auto info = api::edit<api::diagnosticsv1::VersionInfo>(doc);
   info.set_major(major).set_minor(minor);
-  info.set_emulation_major(major);
-  info.set_emulation_minor(minor);
-  info.set_min_compatibility_major(major);
-  info.set_min_compatibility_minor(minor);
-  info.set_git_version(options.git_version);
-  info.set_git_commit("");
-  info.set_git_tree_state("clean");
+  info.set_emulation_major(major).set_emulation_minor(minor);
+  info.set_min_compatibility_major(major).set_min_compatibility_minor(minor);
+  info.set_git_version(options.git_version).set_git_commit("").set_git_tree_state("clean");
   // Builds are reproducible, so they have no date. Clients parse the field, as a date.
   info.set_build_date("1970-01-01T00:00:00Z");
   info.set_go_version("");
@@ -97,10 +91,8 @@ std::string version_json(const Options& options) {
 
 http::Response NonResourceHandler::version(const Context& c) const {
   const auto form = negotiate(c.request);
-  http::Buffers body;
-  body.emplace_back(std::string(version_));
   const Form wanted = form ? *form : Form{};
-  return http::Response::make(200, wanted.content_type(), encode_as(wanted, std::move(body)));
+  return http::Response::make(200, wanted.content_type(), encode_as(wanted, {version_}));
 }
 
 Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {

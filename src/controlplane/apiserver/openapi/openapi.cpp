@@ -103,26 +103,20 @@ std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
 }
 
 const std::string& OpenApi::digest() {
-  const std::uint64_t input_generation =
+  const std::uint64_t inputs =
       catalog_.generation() + aggregator_.generation() + remote_.generation();
-  if (generation_ == input_generation) return digest_;
-  generation_ = input_generation;
+  if (std::exchange(generation_, inputs) == inputs) return digest_;
   compressed_.clear();
   std::string input = version_;
   for (const api::Type* type : api::types()) {
-    input += type->name;
-    input += type->description;
+    input.append(type->name).append(type->description);
     for (const api::Field& f : type->fields) {
-      input += f.name;
-      input += fmt::format("{}{}", static_cast<int>(f.kind), int(f.required));
-      input += f.default_json;
-      input += f.merge_key;
-      input += f.description;
+      input += fmt::format("{}{}{}{}{}{}", f.name, static_cast<int>(f.kind), int(f.required),
+                           f.default_json, f.merge_key, f.description);
     }
   }
   for (const api::ResourcePtr& r : catalog_.all()) {
-    input += r->plural;
-    input += fmt::to_string(r->verbs);
+    input += fmt::format("{}{}", r->plural, r->verbs);
     for (const api::Subresource& s : r->subresources) input += s.name;
     if (r->custom) input += r->custom->spec_version;
   }

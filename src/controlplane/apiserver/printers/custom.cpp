@@ -27,9 +27,8 @@ Value cell(const api::Column& column, const Result<api::JsonPath>& path, const V
   if (column.type == "boolean") return value.is_bool() ? value : Value();
   if (!value.is_number()) return {};
   if (column.type == "number" || value.is_int()) return value;
-  constexpr double kLimit = 0x1p63;
-  return std::abs(value.as_double()) < kLimit ? static_cast<std::int64_t>(value.as_double())
-                                              : INT64_MIN;
+  const double number = value.as_double();
+  return std::abs(number) < 0x1p63 ? static_cast<std::int64_t>(number) : INT64_MIN;
 }
 
 }  // namespace

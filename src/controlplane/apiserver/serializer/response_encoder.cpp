@@ -111,14 +111,12 @@ http::Buffers table(const ResponseFormat& format, const Value& metadata,
   return out;
 }
 
-http::Buffers owned_buffers(std::string text) { return {http::Buffer(std::move(text))}; }
-
 // As protobuf if `format` asks for it, and otherwise as compact JSON.
 http::Buffers encode_object(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
   const Form& form = format.form;
   if (form.encoding == Encoding::protobuf) return protobuf::write_body(shaped_object(form, item));
   if (form.shape == Shape::object) return {http::Buffer(item, item->value)};
-  if (form.shape != Shape::table) return owned_buffers(partial_json(form, item));
+  if (form.shape != Shape::table) return {partial_json(form, item)};
   const api::ObjectPtr object = registry::object_of(item);
   api::Document<api::metav1::ListMeta> metadata;
   metadata.edit().set_resource_version(std::string_view(object->resource_version()));
@@ -146,8 +144,8 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
     return protobuf::write_body(api::Object::wrap(text, *text));
   const auto parsed = api::parse_json(*text, {.max_bytes = SIZE_MAX});
   if (!parsed) return json;
-  if (form.encoding == Encoding::yaml) return owned_buffers(api::to_yaml(*parsed));
-  return owned_buffers(api::to_json(*parsed, 2) + "\n");
+  if (form.encoding == Encoding::yaml) return {api::to_yaml(*parsed)};
+  return {api::to_json(*parsed, 2) + "\n"};
 }
 
 Result<http::Buffers> encode_body(const ResponseFormat& format, const ItemPtr& item) {
@@ -205,9 +203,9 @@ http::Buffers encode_event_object(const ResponseFormat& format, const registry::
     return encode_object(format, event.item, with_columns);
   }
   // A bookmark's object may not be printable: only its version counts.
-  return owned_buffers(object_prefix("Table", format.form.meta_version, metadata_text(event.item)) +
-                       R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)" +
-                       partial_json(format.form, event.item) + "}]}");
+  return {object_prefix("Table", format.form.meta_version, metadata_text(event.item)) +
+          R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)" +
+          partial_json(format.form, event.item) + "}]}"};
 }
 
 Result<IncludeObject> parse_include(std::string_view text) {
