@@ -24,11 +24,7 @@ constexpr const char* kValuesProperties = R"(
                         description: "If true, the Secret may be missing, and changing it does not
                         upgrade the release. Defaults to false."})";
 
-}  // namespace
-
-std::vector<Value> helm_definitions() {
-  const std::string values = kValuesProperties;
-  return *api::parse_yaml_stream(R"(
+constexpr std::string_view kDefinitions[] = {R"(
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: helmcharts.helm.cattle.io}
@@ -83,8 +79,8 @@ spec:
                 type: object
                 description: "Individual values; they override all others."
                 additionalProperties: {x-kubernetes-int-or-string: true, anyOf: [{type: integer},
-                    {type: string}]})" +
-                                 values + R"(
+                    {type: string}]})",
+                                             kValuesProperties, R"(
               helmVersion: {type: string, description: "Only v3 is supported."}
               bootstrap: {type: boolean,
                   description: "Runs the Job on a control plane node's host network, even before the
@@ -180,8 +176,8 @@ spec:
             description: "Settings that take precedence over the HelmChart's, except over its
               spec.set."
             type: object
-            properties:)" + values +
-                                 R"(
+            properties:)",
+                                             kValuesProperties, R"(
               failurePolicy: {type: string, enum: [abort, reinstall, retry],
                   description: "If set, replaces the HelmChart's failurePolicy, which decides what
                   happens to a failed release."}
@@ -191,7 +187,14 @@ spec:
               forceConflicts: {type: boolean,
                   description: "If set, replaces the HelmChart's forceConflicts, which overwrites
                   fields of other managers."}
-)");
+)"};
+
+}  // namespace
+
+std::vector<Value> helm_definitions() {
+  std::string yaml;
+  for (const std::string_view part : kDefinitions) yaml += part;
+  return *api::parse_yaml_stream(yaml);
 }
 
 }  // namespace skiff::helm
