@@ -35,16 +35,20 @@ void append_fields(std::string& out, const Headers& headers, const Framing& fram
   if (framing.chunked) {
     out += "Transfer-Encoding: chunked\r\n";
   } else if (framing.length_known) {
-    out += "Content-Length: ";
-    out += fmt::to_string(framing.length);
-    out += "\r\n";
+    out.append("Content-Length: ").append(fmt::to_string(framing.length)).append("\r\n");
   }
-  if (!framing.connection.empty()) {
-    out += "Connection: ";
-    out += framing.connection;
-    out += "\r\n";
-  }
+  if (!framing.connection.empty())
+    out.append("Connection: ").append(framing.connection).append("\r\n");
   out += "\r\n";
+}
+
+std::string gzip_at(int level, std::string_view in) {
+  const std::unique_ptr<libdeflate_compressor, decltype(&libdeflate_free_compressor)> state(
+      libdeflate_alloc_compressor(level), libdeflate_free_compressor);
+  if (!state) throw std::bad_alloc();
+  const std::size_t bound = libdeflate_gzip_compress_bound(state.get(), in.size());
+  const auto out = std::make_unique_for_overwrite<char[]>(bound);  // most pages stay untouched
+  return {out.get(), libdeflate_gzip_compress(state.get(), in.data(), in.size(), out.get(), bound)};
 }
 
 }  // namespace
@@ -53,13 +57,8 @@ std::string response_head(int status, const Headers& headers, const Framing& fra
                           std::string_view date_line) {
   std::string out;
   out.reserve(256);
-  out += "HTTP/1.1 ";
-  out += fmt::to_string(status);
-  out += ' ';
-  out += reason_of(status);
-  out += "\r\n";
-  out += date_line;
-  append_fields(out, headers, framing);
+  out.append("HTTP/1.1 ").append(fmt::to_string(status)).append(" ").append(reason_of(status));
+  append_fields(out.append("\r\n").append(date_line), headers, framing);
   return out;
 }
 
@@ -67,10 +66,7 @@ std::string request_head(std::string_view method, std::string_view target, const
                          const Framing& framing) {
   std::string out;
   out.reserve(256);
-  out += method;
-  out += ' ';
-  out += target;
-  out += " HTTP/1.1\r\n";
+  out.append(method).append(" ").append(target).append(" HTTP/1.1\r\n");
   append_fields(out, headers, framing);
   return out;
 }
@@ -109,13 +105,15 @@ bool accepts_gzip(const Headers& headers) noexcept {
 }
 
 std::string gzip(const Buffers& body) {
-  const std::unique_ptr<libdeflate_compressor, decltype(&libdeflate_free_compressor)> state(
-      libdeflate_alloc_compressor(kGzipLevel), libdeflate_free_compressor);
-  if (!state) throw std::bad_alloc();
+  // Data without repetitions, such as Helm's release Secrets, takes ten times as long to shrink by
+  // only a quarter. So it is stored as it is.
+  constexpr std::size_t kSamples = 8, kSampleBytes = 2048;
   const std::string in = join(body);
-  const std::size_t bound = libdeflate_gzip_compress_bound(state.get(), in.size());
-  const auto out = std::make_unique_for_overwrite<char[]>(bound);  // most pages stay untouched
-  return {out.get(), libdeflate_gzip_compress(state.get(), in.data(), in.size(), out.get(), bound)};
+  std::string sample;
+  for (std::size_t i = 0; i < kSamples; ++i)
+    sample.append(in, in.size() / kSamples * i, std::min(kSampleBytes, in.size() / kSamples));
+  const bool shrinks = gzip_at(kGzipLevel, sample).size() < sample.size() / 5 * 3;
+  return gzip_at(shrinks ? kGzipLevel : 0, in);
 }
 
 std::string gunzip(std::string_view compressed) {
@@ -141,8 +139,7 @@ bool should_compress(const Response& response) noexcept {
 Task<void> compress(BlockingPool* pool, Response* response) {
   Buffers body = std::move(response->body);
   std::string compressed = co_await pool->run([body = std::move(body)] { return gzip(body); });
-  response->body.clear();
-  response->body.emplace_back(std::move(compressed));
+  response->body = {std::move(compressed)};
   response->headers.set("Content-Encoding", "gzip");
   response->headers.add("Vary", "Accept-Encoding");
 }

@@ -106,13 +106,14 @@ TEST_CASE("dates and gzip") {
     pieces.emplace_back(std::move(piece));
   }
   CHECK(gzip(pieces).size() < whole.size() / 2);
+  // Random base64 would shrink by a quarter. It is stored, unless it is a small part of the body.
   std::minstd_rand random(1);
   std::string noise(1'000'000, ' ');
   for (char& c : noise) c = static_cast<char>('0' + random() % 64);
   pieces.emplace_back(noise);
   pieces.emplace_back(std::string(3'000'000, 'x'));
   whole = join(pieces);
-  CHECK(gzip({Buffer(noise)}).size() < noise.size());
+  CHECK(gzip({Buffer(noise)}).size() > noise.size() / 10 * 9);
   CHECK(gunzip(gzip({})).empty());
   const std::string packed = gzip(pieces);
   CHECK(packed.size() < whole.size() / 2);
