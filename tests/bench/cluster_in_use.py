@@ -6,6 +6,7 @@ import os
 import subprocess
 
 from common import wait_for
+from operator_objects import crd
 
 JSON, PROTOBUF, APPLY = "application/json", "application/vnd.kubernetes.protobuf", "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
@@ -57,6 +58,7 @@ class ClusterInUse:
             for crd in self.operator.crds:
                 self.api.wait_condition("crd", crd["metadata"]["name"], "Established")
         self.read("OpenAPI v2 in protobuf", 3, "/openapi/v2", OPENAPI, clients=1)
+        self.read("OpenAPI v3 of the core group", 100, "/openapi/v3/api/v1", clients=1)
         self.read("List of the CRDs", 10, self.api.path("crd"), clients=1)
 
     def custom_resources(self):
@@ -97,6 +99,18 @@ class ClusterInUse:
         path = self.api.path("podtemplate")
         self.send("POST", path, copies({"template": self.operator.deployment["spec"]["template"]}))
         self.read("List of PodTemplates in protobuf", LISTS, path + "?resourceVersion=0", PROTOBUF)
+
+    def large_custom_resources(self):
+        """Such as Argo CD's Applications."""
+        spec = {"project": "a", "resources": [{"kind": "Deployment", "name": f"web-{i}"} for i in range(5000)]}
+        definition = crd("Application", spec)
+        columns = [{"name": "Project", "type": "string", "jsonPath": ".spec.project"}]
+        definition["spec"]["versions"][0]["additionalPrinterColumns"] = columns
+        self.api.create(definition)
+        self.api.wait_condition("crd", definition["metadata"]["name"], "Established")
+        path = self.api.path("application")
+        self.send("POST", path, copies({"apiVersion": "example.com/v1", "kind": "Application", "spec": spec}, 30))
+        self.read("List of 30 large custom resources as a table", 200, path + "?resourceVersion=0", TABLE, clients=1)
 
     def informers(self, command):
         with self.cost("Start of a client-go informer", INFORMERS):

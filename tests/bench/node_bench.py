@@ -235,6 +235,7 @@ def objects():
     memory_at_rest("With all these objects")
     load.other_lists()
     load.informers([os.environ["INFORMERS"], "kubeconfig"])
+    load.large_custom_resources()
 
 
 def broken():
