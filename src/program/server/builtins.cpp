@@ -19,28 +19,27 @@ using client::Ref;
 constexpr const char* kManagedBy = "endpointslice.kubernetes.io/managed-by";
 constexpr const char* kDnsManager = "cluster-dns-controller.skiff";
 
-// Deletes the built-in Service unless it has the wanted address. Its controller recreates it.
+// Deletes the built-in Service unless it has the wanted address, and the slices of all Services
+// that have the old one. Its controller recreates them, unless `addresses` is empty.
 Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
-  const Ref slice_ref = client::resources::kEndpointSlices.at("kube-system", "kube-dns");
-  const Result<ObjectPtr> slice = co_await client->get(slice_ref);
-  if (!slice && slice.error().code != Code::not_found) co_return slice.error();
-  if (!slice || (*slice)->labels()[kManagedBy].as_string() != kDnsManager) {
-    co_return Result<void>();
-  }
-  const std::string first(split(addresses, ',').front());
-  const ObjectPredicate outdated_service = [first](const api::Object& o) {
-    const auto spec = api::corev1::Service(o.root()).spec();
-    return spec.selector().empty() && spec.cluster_ip() != first;
-  };
-  const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
-  SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
-  const api::discoveryv1::EndpointSlice own((*slice)->root());
-  if (own.endpoints()[0].addresses()[0] == first) co_return Result<void>();
-  // Also those of the Services that select the DNS pods.
   const Ref slices = client::resources::kEndpointSlices.in("kube-system");
   client::ListOptions managed;
   managed.label_selector = fmt::format("{}={}", kManagedBy, kDnsManager);
   SKIFF_CO_TRY(const client::List list, co_await client->list(slices, managed));
+  const std::string first(split(addresses, ',').front());
+  bool outdated = first.empty();  // an interrupted attempt may have deleted the Service's own slice
+  for (const ObjectPtr& item : list.items) {
+    const api::discoveryv1::EndpointSlice own(item->root());
+    if (own.name() != "kube-dns") continue;
+    const ObjectPredicate outdated_service = [first](const api::Object& o) {
+      const auto spec = api::corev1::Service(o.root()).spec();
+      return spec.selector().empty() && spec.cluster_ip() != first;
+    };
+    const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
+    SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
+    outdated = outdated || own.endpoints()[0].addresses()[0] != first;
+  }
+  if (!outdated) co_return Result<void>();
   const ObjectPredicate any = [](const api::Object&) { return true; };
   for (const ObjectPtr& item : list.items)
     SKIFF_CO_CHECK(co_await remove_builtin_object(client, slices.of(item->root()), any));

@@ -125,6 +125,16 @@ def test_a_service_can_select_the_dns_pods(server, api, external, mode, policy):
 
 
 @pytest.mark.isolated
+def test_an_interrupted_removal_of_cluster_dns_is_completed():
+    server = Server(name="node").start("--disable", "coredns")
+    system = server.api.in_namespace("kube-system")
+    labels = {"endpointslice.kubernetes.io/managed-by": "cluster-dns-controller.skiff"}
+    system.create(manifest("EndpointSlice", "lan-ipv4", "discovery.k8s.io/v1", {"labels": labels}, addressType="IPv4"))
+    server.restart("--disable", "coredns")
+    system.wait_gone("endpointslice", "lan-ipv4")
+
+
+@pytest.mark.isolated
 def test_a_node_chooses_its_load_balancers_only_when_it_registers(external):
     label = "svccontroller.k3s.cattle.io/enablelb"
     server = Server(name="node").start_node("--node-label", f"{label}=false")
