@@ -11,7 +11,7 @@ import pytest
 
 import images
 from api import is_ready
-from common import KUBERNETES, ROOT, run, sh, text_of, wait_for
+from common import KUBERNETES, ROOT, SANITIZER, run, sh, text_of, wait_for
 from local_clusters import THEIRS, LocalUser, fetch
 from manifests import busybox_pod, manifest, service
 from node_state import count_groups, state_dir
@@ -232,7 +232,8 @@ def test_a_crashed_server_is_restarted(user, api):
     data, before, crashed = user.clusters / "other/node-1", containers(), set()
     for _ in range(2):  # the second time just after its start
         (pid,) = wait_for("a new server", new_server, pause=0.02)
-        os.kill(int(pid), signal.SIGSEGV)
+        # Until skiff has installed its handler, a sanitizer's would report SIGSEGV and exit with a code.
+        os.kill(int(pid), signal.SIGKILL if SANITIZER and crashed else signal.SIGSEGV)
         crashed.add(pid)
     wait_for("a third server", new_server)
     wait_for("the agent", lambda: api.attempt("GET", "/api/v1/nodes/node-2/proxy/healthz").status == 200)
