@@ -1,6 +1,7 @@
 """The requests of kubectl, Helm, operators and informers, for node_bench.py."""
 import base64
 import concurrent.futures
+import contextlib
 import json
 import os
 import subprocess
@@ -52,6 +53,14 @@ class ClusterInUse:
         with self.cost(row, count):
             return self.send("GET", path, [None] * count, accept=accept, **options)
 
+    def read_initial_events(self, path, count=100):
+        """A timeout would end the watch early on a server that is slow."""
+        with contextlib.closing(self.api.connect(300)) as connection:
+            connection.request("GET", path, headers={**self.api.headers, "Accept": PROTOBUF})
+            events = connection.getresponse()
+            for _ in range(count):
+                assert b"ADDED" in events.read(int.from_bytes(events.read(4), "big"))[:10]
+
     def crds(self):
         with self.cost("Apply of a large CRD", len(self.operator.crds)):
             self.api.apply(*self.operator.crds)
@@ -94,8 +103,9 @@ class ClusterInUse:
         }.items():
             self.read(f"List of 100 large {kind} in protobuf", 10, path, PROTOBUF, clients=1)
             self.read(f"List of 100 large {kind} as a table", 10, path, TABLE, clients=1)
-        path = self.api.path("secret", watch=1, timeoutSeconds=2)
-        self.read("Start of a watch of 100 large Secrets in protobuf", 6, path, PROTOBUF, clients=3)
+        with self.cost("Start of a watch of 100 large Secrets in protobuf", 12):
+            with concurrent.futures.ThreadPoolExecutor(3) as pool:
+                list(pool.map(self.read_initial_events, [self.api.path("secret", watch=1, resourceVersion=0)] * 12))
         path = self.api.path("podtemplate")
         self.send("POST", path, copies({"template": self.operator.deployment["spec"]["template"]}))
         self.read("List of PodTemplates in protobuf", LISTS, path + "?resourceVersion=0", PROTOBUF)
