@@ -6,8 +6,8 @@ import json
 import os
 import subprocess
 
+import operator_objects
 from common import wait_for
-from operator_objects import crd
 
 JSON, PROTOBUF, APPLY = "application/json", "application/vnd.kubernetes.protobuf", "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
@@ -113,7 +113,7 @@ class ClusterInUse:
     def large_custom_resources(self):
         """Such as Argo CD's Applications."""
         spec = {"project": "a", "resources": [{"kind": "Deployment", "name": f"web-{i}"} for i in range(5000)]}
-        definition = crd("Application", spec)
+        definition = operator_objects.crd("Application", spec)
         columns = [{"name": "Project", "type": "string", "jsonPath": ".spec.project"}]
         definition["spec"]["versions"][0]["additionalPrinterColumns"] = columns
         self.api.create(definition)
