@@ -117,6 +117,16 @@ void default_pod(const Type& type, Value& pod) {
   default_field(spec_type, spec.json(), "enableServiceLinks", true);
 }
 
+// Keeps podIP and podIPs[0] equal. podIP takes precedence.
+void default_pod_status(const Type&, Value& value) {
+  const Editor<corev1::PodStatus> status = edit<corev1::PodStatus>(value);
+  const std::string primary = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
+  if (primary.empty() && !first.empty()) status.set_pod_ip(first);
+  if (primary.empty() || primary == first) return;
+  status.pod_ips().reset();
+  status.pod_ips().add().set_ip(primary);
+}
+
 }  // namespace
 
 const TypeDefaults kPodDefaults = {
@@ -125,6 +135,7 @@ const TypeDefaults kPodDefaults = {
     {"io.k8s.api.core.v1.Volume", default_volume},
     {"io.k8s.api.core.v1.ImageVolumeSource", default_image_volume},
     {"io.k8s.api.core.v1.PodSpec", default_pod_spec},
+    {"io.k8s.api.core.v1.PodStatus", default_pod_status},
     {"io.k8s.api.core.v1.Pod", default_pod},
 };
 

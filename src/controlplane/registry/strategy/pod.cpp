@@ -209,13 +209,6 @@ Result<void> on_update(Call&, Value& doc, const Value&) {
 void on_status(Call&, Value& doc, const Value& old) {
   edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
   const auto status = api::edit<Pod>(doc).status();
-  // Keep podIP and podIPs[0] consistent. podIP takes precedence.
-  const std::string primary = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
-  if (primary.empty() && !first.empty()) status.set_pod_ip(first);
-  if (!primary.empty() && primary != first) {
-    status.pod_ips().reset();
-    status.pod_ips().add().set_ip(primary);
-  }
   const auto& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
 }
