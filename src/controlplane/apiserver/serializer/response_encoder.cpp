@@ -17,11 +17,12 @@ using registry::ItemPtr;
 // A string that grows by doubling, or is copied once more, needs twice its size.
 void charge_output(std::size_t bytes) { StepLimit::charge(2 * bytes); }
 
-Value list_metadata(const registry::Listing& listing) {
+// As upstream, a list of custom resources has `continue` even if that is empty.
+Value list_metadata(const registry::Listing& listing, bool custom) {
   Value metadata;
   api::edit<api::metav1::ListMeta>(metadata)
       .set_resource_version(fmt::to_string(listing.revision))
-      .set_continue(api::omit_empty(listing.continue_token))
+      .set_continue(custom ? listing.continue_token : api::omit_empty(listing.continue_token))
       .set_remaining_item_count(listing.remaining);
   return metadata;
 }
@@ -105,7 +106,7 @@ http::Buffers table(const ResponseFormat& format, const Value& metadata,
       out.emplace_back(item, partial ? metadata_text(item) : object->json());
       text = partial ? "}" : "";
     }
-    text += '}';
+    text += format.include == IncludeObject::none ? R"(,"object":null})" : "}";
   }
   out.emplace_back(std::move(text) + "]}");
   return out;
@@ -162,7 +163,7 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   const api::Resource& resource = *format.resource;
   const std::vector<ItemPtr>& items = listing.items;
   if (form.shape == Shape::partial) return wrong_shape();
-  const Value metadata = list_metadata(listing);
+  const Value metadata = list_metadata(listing, resource.custom && form.shape == Shape::object);
   if (form.shape == Shape::table) return encode_as(form, table(format, metadata, items, true));
   const bool partial = form.shape != Shape::object;
   const std::string version = partial ? std::string(form.meta_version) : api_version_of(resource);
