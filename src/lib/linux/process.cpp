@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <signal.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -60,20 +59,12 @@ int parse_realtime(std::string_view name) noexcept {
   return number >= rt_min && number <= rt_max ? number : 0;
 }
 
-[[noreturn]] void fail_in_child(std::string_view message) {
-  (void)!::write(STDERR_FILENO, message.data(), message.size());
-  ::_exit(127);
-}
-
-// A read-only, detached bind mount of the running executable. Empty if the process may not mount
-// it, or if it was deleted and therefore needs no protection.
+// A read-only, detached bind mount of the running executable, or none. A shim checks the result.
 UniqueFd open_self_read_only() {
   System& system = real_system();
   UniqueFd tree(system.open_tree(AT_FDCWD, "/proc/self/exe", OPEN_TREE_CLONE));
-  if (!tree || set_detached_attributes(system, tree, {.read_only = true}) >= 0) return tree;
-  struct stat file {};
-  if (::fstat(tree.get(), &file) == 0 && file.st_nlink == 0) return {};
-  fail_in_child("failed to mount skiff's executable read-only\n");
+  if (tree && set_detached_attributes(system, tree, {.read_only = true}) < 0) tree.reset();
+  return tree;
 }
 
 constexpr const char* kEmbeddedProgramName = "skiff";
@@ -97,7 +88,9 @@ constexpr const char* kEmbeddedProgramName = "skiff";
   const int exe = open_self_read_only().release();
   if (exe >= 0) ::dup3(exe, 5, O_CLOEXEC);  // not execveat(), which TOMOYO fails without /dev/fd
   ::execve(exe >= 0 ? "/proc/self/fd/5" : "/proc/self/exe", argv, envp);
-  fail_in_child("failed to execute skiff's executable\n");
+  constexpr std::string_view kFailure = "failed to execute skiff's executable\n";
+  (void)!::write(STDERR_FILENO, kFailure.data(), kFailure.size());
+  ::_exit(127);
 }
 
 // A separate function, because a vfork child must not modify the parent's variables. vfork avoids

@@ -1,10 +1,11 @@
 """Shims run a small embedded program: each needs little memory, has its own addresses, and cannot be changed."""
 import os
 import re
+import shutil
 
 import pytest
 
-from common import SKIFF, text_of
+from common import SKIFF, run, text_of
 from manifests import busybox_pod
 from pods import start_pods, wait_exec
 
@@ -54,6 +55,11 @@ def test_pods_start_if_the_program_is_refused(server, shims):
     assert is_whole_binary(shim), "the execution was not refused, so this test proves nothing"
     assert os.statvfs(f"{shim}/exe").f_flag & os.ST_RDONLY
     assert not is_whole_binary(start_shim(server, "accepted"))
+
+
+def test_shim_refuses_a_writable_executable(tmp_path):
+    done = run(shutil.copy(SKIFF, tmp_path), "shim", tmp_path, ok=False)
+    assert done.returncode != 0 and "executable read-only" in done.stderr
 
 
 @pytest.mark.release_build

@@ -6,6 +6,7 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -29,6 +30,14 @@ int report_error(const std::string& what, int number = 0) {
 
 int report_errno(std::string_view what, int number) {
   return report_error(std::string(what) + ": " + sys::error_text(number), number);
+}
+
+// Otherwise a container could overwrite it through /proc (CVE-2019-5736).
+bool executable_is_read_only_or_deleted() {
+  struct statvfs mount {};
+  struct stat file {};
+  return (::statvfs("/proc/self/exe", &mount) == 0 && (mount.f_flag & ST_RDONLY) != 0) ||
+         (::stat("/proc/self/exe", &file) == 0 && file.st_nlink == 0);
 }
 
 // Binds a relative name, because the directory's path may not fit into sun_path.
@@ -94,12 +103,13 @@ UniqueFd listen_in(const std::string& directory, int& error) {
 }  // namespace
 
 int shim_main(int argc, char** argv) {
-  if (argc != 2)
-    return report_error("usage: skiff shim DIR (skiff itself starts this for each pod)");
+  if (argc != 2) return report_error("usage: skiff shim DIR (skiff starts this for each pod)");
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // until ready; a forked child does not inherit it
   // skiff may have died before that. Its successor then removes this sandbox.
   pollfd starter{STDERR_FILENO, 0, 0};
   if (::poll(&starter, 1, 0) > 0 && (starter.revents & POLLERR) != 0) return 1;
+  if (!executable_is_read_only_or_deleted())
+    return report_error("failed to mount skiff's executable read-only", EPERM);
   ::prctl(PR_SET_DUMPABLE, 0);
   std::string directory = argv[1];
   std::string plan;
@@ -108,9 +118,8 @@ int shim_main(int argc, char** argv) {
   if (r < 0) return report_errno("failed to read " + directory + "/shim.plan", -r);
   protocol::Message m;
   std::size_t used = 0;
-  if (protocol::parse(plan, m, used) != protocol::Parse::message) {
+  if (protocol::parse(plan, m, used) != protocol::Parse::message)
     return report_error(directory + "/shim.plan is corrupt");
-  }
   // Containers must not possess the keys of skiff's session. A kernel may have no keyrings, and a
   // seccomp filter that denies them applies to the containers too.
   if (::syscall(SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, nullptr) < 0 && errno != ENOSYS &&
