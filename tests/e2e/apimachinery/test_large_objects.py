@@ -177,3 +177,17 @@ def test_only_readers_of_a_value_bring_it_back_from_disk(api):
     api.wait("quota", "count", lambda quota: quota["status"]["used"] == {"secrets": "2"})
     assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > BYTES
     assert api.list("secret", labelSelector="!a")[0]["data"] == data
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_selected_page_reads_only_the_values_that_fit(api):
+    written = [create_large_secret(api, f"cold-{i:02}") for i in range(60)]
+    wait_until_paged_out(api, len(written))
+    page = api.get("secret", None, labelSelector="!a", limit=500)
+    assert metric_value(api.text("/metrics"), "skiff_store_paged_out_bytes") > 10 * BYTES
+    read = page["items"]
+    while token := page["metadata"].get("continue"):
+        page = api.get("secret", None, labelSelector="!a", limit=500, **{"continue": token})
+        read += page["items"]
+    assert [secret["data"] for secret in read] == written

@@ -158,10 +158,8 @@ Result<ItemPtr> get_response(const Target& target, const Result<ItemPtr>& item) 
   // Requests of the built-in controllers do not pass the router.
   if (target.subresource == "scale" && !target.resource->subresource("scale"))
     return Error{Code::not_found, "the server could not find the requested resource"};
-  if (!item) {
-    if (item.error().code != Code::not_found) return item.error();
-    return errors::not_found(*target.resource, target.name);
-  }
+  if (!item && item.error().code != Code::not_found) return item.error();
+  if (!item) return errors::not_found(*target.resource, target.name);
   if (target.subresource == "scale") return scale_of(*target.resource, *item);
   return checked_item(*target.resource, *item);
 }
@@ -245,6 +243,7 @@ struct ListState {
   Listing out;
   std::size_t remaining_keys = 0;  // keys beyond the limit, where the store counts them
   store::Detail detail = store::Detail::whole;
+  std::size_t max_bytes = max_page_bytes();
 };
 
 Result<ListState> begin_list(const Core& core, const Target& target, const ListOptions& options) {
@@ -259,24 +258,17 @@ Result<ListState> begin_list(const Core& core, const Target& target, const ListO
     const std::string from = prefix + point.after + '\0';
     if (from > range.begin) range.begin = from;
   }
-  return ListState{std::move(selection),
-                   std::move(point),
-                   std::move(range),
-                   std::move(prefix),
-                   clamp_size(options.limit),
-                   {},
-                   0};
+  return ListState{std::move(selection), std::move(point), std::move(range), std::move(prefix),
+                   clamp_size(options.limit)};
 }
 
 // Returns true if it removed objects.
 bool shorten_page(ListState& r) {
   if (r.limit == 0) return false;
   std::vector<ItemPtr>& items = r.out.items;
-  const std::size_t max_bytes = max_page_bytes();
   std::size_t kept = 0;
-  for (std::size_t bytes = 0; kept < items.size() && bytes <= max_bytes; ++kept) {
+  for (std::size_t bytes = 0; kept < items.size() && bytes <= r.max_bytes; ++kept)
     bytes += items[kept]->value.size();
-  }
   const std::size_t removed = items.size() - kept;
   if (r.remaining_keys > 0 || r.point.at == 0)
     r.remaining_keys += removed;  // otherwise the store has not counted
@@ -359,12 +351,12 @@ Task<Result<bool>> collect_paced(const Core* core, ListState* r) {
   co_return false;
 }
 
-// Replaces the summaries that lack a part of what the reader needs.
+// Replaces the summaries that lack a part of what the reader needs, as far as the page will reach.
 Task<Result<void>> replace_summaries(const Core* core, const api::Resource* served,
-                                     store::Detail needed, Listing* listing) {
+                                     store::Detail needed, ListState* r) {
   const auto has_columns = summary_has_columns(*served);
-  std::size_t work = 0;
-  for (ItemPtr& item : listing->items) {
+  std::size_t work = 0, bytes = 0;
+  for (ItemPtr& item : r->out.items) {
     if (!item->is_summary) continue;
     work += item->value.size();
     if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
@@ -372,8 +364,10 @@ Task<Result<void>> replace_summaries(const Core* core, const api::Resource* serv
     co_await core->store.page_in(store::Range::key(item->key));
     Result<ItemPtr> whole = core->store.get(item->key);
     if (!whole || (*whole)->modified != item->modified)
-      whole = co_await core->store.get_at(item->key, listing->revision);
+      whole = co_await core->store.get_at(item->key, r->out.revision);
     SKIFF_CO_TRY(item, std::move(whole));
+    bytes += item->value.size();
+    if (r->limit != 0 && bytes > r->max_bytes) break;
   }
   co_return Result<void>();
 }
@@ -405,7 +399,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
     more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   }
   if (more && std::ranges::any_of(r.out.items, &store::Item::is_summary)) {
-    const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r.out);
+    const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r);
     if (!read) more = read.error();
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
