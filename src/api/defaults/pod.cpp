@@ -118,13 +118,13 @@ void default_pod(const Type& type, Value& pod) {
 }
 
 // Keeps podIP and podIPs[0] equal. podIP takes precedence.
-void default_pod_status(const Type&, Value& value) {
-  const Editor<corev1::PodStatus> status = edit<corev1::PodStatus>(value);
-  const std::string primary = status.view().pod_ip(), first = status.view().pod_ips()[0].ip();
-  if (primary.empty() && !first.empty()) status.set_pod_ip(first);
+void default_pod_status(const Type& type, Value& value) {
+  const corev1::PodStatus status(value);
+  const std::string primary = status.pod_ip(), first = status.pod_ips()[0].ip();
+  if (primary.empty() && !first.empty()) set_field(type, value, "podIP", first);
   if (primary.empty() || primary == first) return;
-  status.pod_ips().reset();
-  status.pod_ips().add().set_ip(primary);
+  set_field(type, value, "podIPs", Value::array());
+  edit<corev1::PodStatus>(value).pod_ips().add().set_ip(primary);
 }
 
 }  // namespace
