@@ -63,6 +63,9 @@ int parse_realtime(std::string_view name) noexcept {
 UniqueFd open_self_read_only() {
   System& system = real_system();
   UniqueFd tree(system.open_tree(AT_FDCWD, "/proc/self/exe", OPEN_TREE_CLONE));
+  // After unshare(), that link leads to a mount of the previous namespace, which cannot be cloned.
+  if (char path[4096] = {}; !tree && ::readlink("/proc/self/exe", path, sizeof path - 1) > 0)
+    tree = UniqueFd(system.open_tree(AT_FDCWD, path, OPEN_TREE_CLONE));
   if (tree && set_detached_attributes(system, tree, {.read_only = true}) < 0) tree.reset();
   return tree;
 }
@@ -115,18 +118,15 @@ Result<pid_t> spawn_child(int program_mount, const std::vector<std::string>& arg
   arguments.push_back(nullptr);
   // skiff's environment is not inherited, because it may contain secrets.
   char* environment[] = {const_cast<char*>("PATH=/usr/sbin:/usr/bin:/sbin:/bin"), nullptr};
-  int cgroup_fd = -1;
-  if (!cgroup.empty()) {
-    cgroup_fd = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (cgroup_fd < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
-  }
+  const UniqueFd cgroup_fd(::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!cgroup_fd && !cgroup.empty())
+    return errno_error(errno, "failed to open the cgroup " + cgroup);
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  pid_t pid = fork_child(cgroup_fd, program_mount, arguments.data(), environment, stdio);
+  pid_t pid = fork_child(cgroup_fd.get(), program_mount, arguments.data(), environment, stdio);
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  if (cgroup_fd >= 0) ::close(cgroup_fd);
   if (pid < 0) return errno_error(-pid, "failed to start a process");
   return pid;
 }
