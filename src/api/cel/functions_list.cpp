@@ -43,7 +43,7 @@ Result<Data> sum(EvalContext& context, const std::vector<Data>& items) {
       total = d;
       continue;
     }
-    const Data pair[] = {*total, d};
+    const std::array pair{*total, d};
     SKIFF_TRY(total, plus(context, pair));
   }
   return total ? *total : Data(std::int64_t{0});
