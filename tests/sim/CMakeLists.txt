@@ -51,7 +51,16 @@ sim_plant_api(stale-read api-refusal)
 sim_plant_api(local-limits quota)
 sim_plant_api(blind-forward disruption-budget)
 
-# The whole cluster.
+add_test(NAME sim.more_seeds COMMAND sim --seed 1030 --seeds 220)
+add_test(NAME sim.more_replay COMMAND sim --seed 5 --seeds 4 --twice)
+add_test(NAME sim.more_api COMMAND sim --api --virtual 30 --seed 1008 --seeds 12)
+set_tests_properties(sim.more_seeds sim.more_replay sim.more_api PROPERTIES LABELS "sim;full")
+set_property(TEST sim.seeds APPEND PROPERTY LABELS long)
+
+# The whole cluster. It has one thread, and replaces operator new, which ThreadSanitizer does not allow.
+if(SKIFF_SANITIZER STREQUAL "thread")
+  return()
+endif()
 file(GLOB control_sources CONFIGURE_DEPENDS control/*.cpp)
 add_executable(control)
 skiff_test_sources(control ${control_sources})
@@ -77,10 +86,7 @@ add_test(NAME sim.cluster_api_service COMMAND control --seed 110652)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
                      sim.cluster_tunnel_renewal sim.cluster_api_service sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
-set_property(TEST sim.cluster sim.seeds APPEND PROPERTY LABELS long)
+set_property(TEST sim.cluster APPEND PROPERTY LABELS long)
 
-add_test(NAME sim.more_seeds COMMAND sim --seed 1030 --seeds 220)
-add_test(NAME sim.more_replay COMMAND sim --seed 5 --seeds 4 --twice)
-add_test(NAME sim.more_api COMMAND sim --api --virtual 30 --seed 1008 --seeds 12)
 add_test(NAME sim.more_cluster COMMAND control --seed 21 --seeds 25)
-set_tests_properties(sim.more_seeds sim.more_replay sim.more_api sim.more_cluster PROPERTIES LABELS "sim;full")
+set_tests_properties(sim.more_cluster PROPERTIES LABELS "sim;full")
