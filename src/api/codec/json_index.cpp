@@ -17,6 +17,7 @@ namespace {
 constexpr std::size_t kMaxDeferredDepth = 4;
 constexpr std::size_t kMinDeferredBytes = 8192;
 constexpr std::size_t kMinDeferredElementFieldBytes = 384;
+constexpr std::size_t kMinBytesPerTextToken = 1024;
 // Larger allocations must happen in Object::root(), which unlike the accessors may throw.
 constexpr std::size_t kMaxDeferredBytes = 1 << 20;
 
@@ -45,14 +46,7 @@ std::span<const std::uint32_t> sort_positions(std::span<Member> members) {
 }
 
 // Where a value is on the path to metadata.managedFields[].fieldsV1.
-enum class JsonPosition : std::uint8_t {
-  other,
-  root,
-  metadata,
-  managed_list,
-  managed_entry,
-  fields
-};
+enum class JsonPosition : char { other, root, metadata, managed_list, managed_entry, fields };
 
 }  // namespace
 
@@ -180,10 +174,12 @@ class JsonIndex::Tokenizer : public JsonHandler {
     const std::size_t threshold = in_element ? kMinDeferredElementFieldBytes : kMinDeferredBytes;
     const std::size_t size = bytes - frame.bytes_before;
     const bool fits = size + deferred_bytes_ - frame.deferred_before <= kMaxDeferredBytes;
+    // Files, as in a ConfigMap's data, are decoded by now. Deferring would decode them again.
+    const bool is_text = depth_ == 1 && size / (tokens.size() - at) >= kMinBytesPerTextToken;
     if (std::exchange(in_fields_, false)) {
       token.type = Value::Type::string;
       bytes = frame.bytes_before;
-    } else if (token.position == JsonPosition::other && size >= threshold && fits) {
+    } else if (token.position == JsonPosition::other && size >= threshold && fits && !is_text) {
       deferred_bytes_ += size;
       token.form = Token::Form::deferred;
       bytes = frame.bytes_before + aligned_size(sizeof(Value::Deferred));
