@@ -101,7 +101,8 @@ class ClusterInUse:
             "Secrets": self.api.path("secret", resourceVersion=0),
             "ConfigMaps": self.api.path("configmap", resourceVersion=0, labelSelector="large"),
         }.items():
-            self.read(f"List of 100 large {kind} in protobuf", 10, path, PROTOBUF, clients=1)
+            # Fewer requests may include no garbage collection in upstream.
+            self.read(f"List of 100 large {kind} in protobuf", 30, path, PROTOBUF, clients=1)
             self.read(f"List of 100 large {kind} as a table", 10, path, TABLE, clients=1)
         with self.cost("Start of a watch of 100 large Secrets in protobuf", 12):
             with concurrent.futures.ThreadPoolExecutor(3) as pool:
