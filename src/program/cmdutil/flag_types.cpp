@@ -38,8 +38,8 @@ std::string duration_text(Duration duration) {
 
 Error expected_one_of(const std::vector<std::string>& names) {
   if (names.size() < 2) return bad_request("expected " + join(names, ""));
-  return bad_request(fmt::format("expected {} or {}",
-                                 fmt::join(names.begin(), names.end() - 1, ", "), names.back()));
+  return bad_request(
+      fmt::format("expected {} or {}", join({names.begin(), names.end() - 1}, ", "), names.back()));
 }
 
 Result<std::string> OneOf::operator()(std::string_view text) const {
