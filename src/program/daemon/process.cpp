@@ -186,10 +186,12 @@ Task<void> stop_all(TaskGroup* group, Clock* clock) {
 
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
   timer->expires_after(12s);
-  timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
+  timer->async_wait([timer, waits_for, before = waits_for()](boost::system::error_code ec) {
     if (ec) return;
+    const std::string step = waits_for();
+    if (!step.empty() && step != before) return exit_if_stuck(timer, waits_for);
     log::error("process", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
-               {{"waiting_for", waits_for()}});
+               {{"waiting_for", step}});
     std::_Exit(1);
   });
 }
