@@ -257,6 +257,8 @@ void SqliteFile::set_synchronous(bool wait) {
 Result<void> SqliteFile::flush_all() {
   flush_queue_.clear();
   for (const auto& [key, buffered] : buffered_) flush_queue_.push_back(buffered.record.item);
+  // In the order of the table, neighbors share the write of a page.
+  std::ranges::sort(flush_queue_, {}, &Item::modified);
   while (!flush_queue_.empty()) {
     BufferChanges changes;
     const std::vector<ItemPtr> due = take_flush(kFlushBatch);
