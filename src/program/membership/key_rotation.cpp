@@ -109,9 +109,9 @@ Task<void> KeyRotation::repeat(Step step) {
       retries->reset();
     };
     Task<void> waiting = changed(&watch, &backoff);
-    const bool done = progress && *progress == Progress::done;
-    co_await (done ? std::move(waiting)
-                   : race(std::move(waiting), env_.clock->sleep_for(backoff.next())));
+    if (!progress || *progress != Progress::done)
+      waiting = race(std::move(waiting), env_.clock->sleep_for(backoff.next()));
+    co_await std::move(waiting);
   }
 }
 
