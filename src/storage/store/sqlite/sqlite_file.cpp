@@ -75,12 +75,15 @@ void SqliteFile::plan_write(const Record& record, BufferChanges& changes,
   changes[key] = BufferedRecord{record, on_disk, buffered != nullptr};
 }
 
-void SqliteFile::queue_flush() {
+void SqliteFile::queue_flush(FlushScope scope) {
   flush_queue_.clear();
   for (auto& [key, buffered] : buffered_) {
-    if (buffered.on_disk == 0 || !buffered.renewed) flush_queue_.push_back(buffered.record.item);
+    if (scope == FlushScope::all || buffered.on_disk == 0 || !buffered.renewed)
+      flush_queue_.push_back(buffered.record.item);
     buffered.renewed = false;
   }
+  // In the order of the table, neighbors share the write of a page.
+  std::ranges::sort(flush_queue_, {}, &Item::modified);
 }
 
 std::vector<ItemPtr> SqliteFile::take_flush(std::size_t limit) {
@@ -188,7 +191,7 @@ Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) 
     plan_write(record, changes, rows);
     if (record.is_volatile) newest_volatile = record.item->modified;
   }
-  if (flush) queue_flush();
+  if (flush) queue_flush(FlushScope::due);
   const std::vector<ItemPtr> due = take_flush(kFlushBatch);
   // The revisions of volatile records are not on disk, but must not be reused after a crash.
   const bool reserve =
@@ -255,10 +258,7 @@ void SqliteFile::set_synchronous(bool wait) {
 }
 
 Result<void> SqliteFile::flush_all() {
-  flush_queue_.clear();
-  for (const auto& [key, buffered] : buffered_) flush_queue_.push_back(buffered.record.item);
-  // In the order of the table, neighbors share the write of a page.
-  std::ranges::sort(flush_queue_, {}, &Item::modified);
+  queue_flush(FlushScope::all);
   while (!flush_queue_.empty()) {
     BufferChanges changes;
     const std::vector<ItemPtr> due = take_flush(kFlushBatch);

@@ -143,7 +143,8 @@ class SqliteFile final : private Connection {
 
   const BufferedRecord* find_buffered(const BufferChanges& changes, std::string_view key) const;
   void plan_write(const Record& record, BufferChanges& changes, std::vector<Row>& rows) const;
-  void queue_flush();
+  enum class FlushScope { due, all };
+  void queue_flush(FlushScope scope);
   std::vector<ItemPtr> take_flush(std::size_t limit);
   void apply(BufferChanges changes);
   Result<void> flush_all();
