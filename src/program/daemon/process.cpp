@@ -185,13 +185,11 @@ Task<void> stop_all(TaskGroup* group, Clock* clock) {
 }
 
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
-  timer->expires_after(12s);
-  timer->async_wait([timer, waits_for, before = waits_for()](boost::system::error_code ec) {
+  timer->expires_after(60s);  // as upstream's, and within the 90 s that systemd waits
+  timer->async_wait([waits_for](boost::system::error_code ec) {
     if (ec) return;
-    const std::string step = waits_for();
-    if (!step.empty() && step != before) return exit_if_stuck(timer, waits_for);
     log::error("process", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
-               {{"waiting_for", step}});
+               {{"waiting_for", waits_for()}});
     std::_Exit(1);
   });
 }

@@ -47,7 +47,7 @@ bool host_shutting_down();
 // Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
 Task<void> stop_all(TaskGroup* group, Clock* clock);
 
-// A shutdown watchdog: exits if `waits_for` names the same step at two checks, 12 s apart, until
+// A shutdown watchdog: logs the step that `waits_for` names and exits after 60 s, unless
 // `timer` is cancelled. This is safe: acknowledged writes are on disk and pods keep running.
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
 
