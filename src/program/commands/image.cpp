@@ -111,6 +111,7 @@ Result<void> ImageSpool::create(std::string directory) {
 Result<std::string> ImageSpool::copy(int fd, const std::string& directory) {
   SKIFF_CHECK(create(directory));
   SKIFF_CHECK(files::copy_all(fd, file_.get(), "the archive for " + path_));
+  if (::lseek(file_.get(), 0, SEEK_CUR) == 0) return bad_request("the image archive is empty");
   return path_;
 }
 

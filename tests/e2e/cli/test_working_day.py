@@ -376,6 +376,7 @@ def rebuild_and_load(dev, api):
     dev.run("podman", "tag", "shop:dev", "piped:1")
     output = dev.run("bash", "-c", "./skiff image import <(podman save piped:1)").stdout
     assert output.split() == ["localhost/piped:1", "piped:1"]
+    assert "archive is empty" in dev.run("bash", "-c", "true | ./skiff image import -", ok=False).stderr
     assert not list(dev.clusters.glob("shop/node-3/images/layers/*")), "imported images are stored more than once"
     api.delete("pod", "node-1")
     assert "used by a container" in dev.refused("image rm tools:1")
