@@ -1,11 +1,21 @@
 cmake_minimum_required(VERSION 3.25)
 
 # Unless the user chose a compiler, prefer the one that builds releases. Otherwise CMake takes the system's default.
+function(skiff_is_current_clang result program)
+  execute_process(COMMAND ${program} -dumpversion OUTPUT_VARIABLE version OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
+  if(NOT version VERSION_GREATER_EQUAL 19)
+    set(${result} FALSE PARENT_SCOPE)
+  endif()
+endfunction()
 if(NOT CMAKE_CXX_COMPILER AND NOT DEFINED ENV{CXX} AND NOT CMAKE_TOOLCHAIN_FILE)
-  find_program(clang clang++-19 NO_CACHE)
+  find_program(clang NAMES clang++-19 clang++ VALIDATOR skiff_is_current_clang NO_CACHE)
   if(clang)
     set(ENV{CXX} ${clang})
   endif()
+endif()
+# Both languages get the same options, so the C compiler must be of the same family.
+if(NOT CMAKE_C_COMPILER AND NOT DEFINED ENV{CC} AND "$ENV{CXX};${CMAKE_CXX_COMPILER}" MATCHES "([^; ]*clang)\\+\\+(-[0-9]+)?;?$")
+  set(ENV{CC} ${CMAKE_MATCH_1}${CMAKE_MATCH_2})
 endif()
 project(skiff VERSION 0.1.0 LANGUAGES C CXX)
 include(cmake/check_compiler.cmake)
