@@ -31,6 +31,10 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.pluginmanager.register(sandbox_plugin)
+    try:
+        re.compile(config.option.match)
+    except re.error as error:
+        raise pytest.UsageError(f"{config.option.match} is not a regular expression: {error}") from None
 
 
 def suite_of(nodeid):
@@ -105,6 +109,14 @@ def pytest_runtest_makereport(item):
         allowed = tuple(start for suites, start in ALLOWED_SKIPS if re.fullmatch(suites, suite_of(item.nodeid)))
         if unexpected := [reason for reason in skip_reasons(report) if not reason.startswith(allowed)]:
             report.outcome, report.longrepr = "failed", f"unexpected skip: {'; '.join(unexpected)}"
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_make_collect_report():
+    """The tests of a module that is skipped as a whole would be neither counted nor listed as left out."""
+    report = (yield).get_result()
+    if report.skipped:
+        report.outcome, report.longrepr = "failed", f"skip the tests, not their module: {report.longrepr[2]}"
 
 
 def skip_reasons(report):

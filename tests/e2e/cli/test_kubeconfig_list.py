@@ -36,6 +36,7 @@ def files(api_server, tmp_path, monkeypatch):
     for name, path in files.items():
         path.write_text(json.dumps(contents[name]))
     monkeypatch.setenv("KUBECONFIG", ":".join(map(str, [tmp_path / "missing", "", *files.values()])))
+    monkeypatch.chdir(tmp_path)  # for the empty entry, kubectl creates a lock file here
     return files
 
 
