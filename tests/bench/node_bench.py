@@ -1,10 +1,12 @@
 #!/usr/bin/python3
-"""Runs the same pods and requests on a single-node cluster of skiff and then of upstream Kubernetes, and prints a Markdown table.
+"""Runs the same pods and requests on a single-node cluster of skiff and of upstream Kubernetes, and prints a Markdown table.
+The two take turns before each row of CPU time, because the speed of a shared machine changes within minutes.
 SKIFF selects the skiff binary (default: build/skiff). Memory is the PSS of all processes except the workload's; CPU time
 includes them. Writes are those that reach the block device of an ext4 file system that only the node uses."""
 import argparse
 import contextlib
 import json
+import multiprocessing
 import os
 import pathlib
 import re
@@ -55,8 +57,17 @@ def cpu_seconds():
     return sum(int(ticks) for _, _, stat in processes() for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
 
 
+def wait_for_turn(yield_first=True):
+    """Returns at once if the other side has ended, or does not exist."""
+    with contextlib.suppress(ConnectionError):
+        if yield_first:
+            os.write(int(os.environ["TURNS"]), b".")
+        os.read(int(os.environ["TURNS"]), 1)
+
+
 @contextlib.contextmanager
 def cost(row, operations, unit="ms"):
+    wait_for_turn()
     before = cpu_seconds()
     yield
     report(f"{row}: CPU, {unit}", (cpu_seconds() - before) * 1000 / operations)
@@ -252,6 +263,8 @@ ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, objects,
 
 
 def measure():
+    if os.environ["SIDE"] == "upstream":
+        wait_for_turn(yield_first=False)
     with sandbox.script():
         start(pathlib.Path(os.environ["SCRATCH"]))
         for name, row in ROWS.items():
@@ -260,15 +273,33 @@ def measure():
     pathlib.Path(os.environ["RESULTS"]).write_text(json.dumps(results))
 
 
-def run(side):
+def run_side(side, rows, turns, other_end, file):
+    other_end.close()
+    environment = {"SIDE": side, "ROWS": " ".join(rows), "RESULTS": str(file), "TURNS": str(turns.fileno())}
+    sys.exit(run_isolated([turns.fileno()], **environment))
+
+
+def run(sides):
     """The objects get a cluster of their own, so that they and the pods do not count in each other's memory."""
-    figures = {}
+    figures = {side: {} for side in sides}
     for rows in filter(None, (set(args.rows) - {"objects"}, set(args.rows) & {"objects"})):
-        with tempfile.NamedTemporaryFile() as file:
-            if status := run_isolated(SIDE=side, ROWS=" ".join(rows), RESULTS=file.name):
-                sys.exit(status)
-            figures |= json.load(file)
-    return figures
+        with tempfile.TemporaryDirectory() as directory:
+            ends, fork = socket.socketpair(), multiprocessing.get_context("fork")
+            files = [pathlib.Path(directory, side) for side in sides]
+            runs = [
+                fork.Process(target=run_side, args=(side, rows, ends[i], ends[1 - i], files[i]))
+                for i, side in enumerate(sides)
+            ]
+            with ends[0], ends[1]:
+                for each in runs:
+                    each.start()
+            for each in runs:
+                each.join()
+            if any(each.exitcode for each in runs):
+                sys.exit(1)
+            for side, file in zip(sides, files):
+                figures[side] |= json.loads(file.read_text())
+    return figures.values()
 
 
 parser = argparse.ArgumentParser(prog="./dev bench node", description=__doc__)
@@ -296,9 +327,10 @@ if os.getpid() == 1:
     sys.exit(measure())
 if "objects" in args.rows:
     (os.environ["INFORMERS"],) = languages.go("informers")
-ours = run("skiff")
-if not args.skiff_only:
-    theirs = run("upstream")
+if args.skiff_only:
+    run(["skiff"])
+else:
+    ours, theirs = run(["skiff", "upstream"])
     print("| | skiff | Upstream | Ratio |\n| --- | --- | --- | --- |")
     for row, value in ours.items():
-        print(f"| {row} | {value:,.2f} | {theirs[row]:,.2f} | {f'{theirs[row] / value:.1f}x' if value else ''} |")
+        print(f"| {row} | {value:,.2f} | {theirs[row]:,.2f} | {f'{theirs[row] / value:.2f}x' if value else ''} |")

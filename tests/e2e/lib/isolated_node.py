@@ -68,7 +68,7 @@ def cgroup_mounts():
     return [] if IN_VM else container_view.cgroup_mounts()
 
 
-def run_isolated(**env):
+def run_isolated(pass_fds=(), **env):
     """Runs this program again in new namespaces, and in a new cgroup of each hierarchy."""
     own = dict(line.strip().split(":", 2)[1:] for line in open("/proc/self/cgroup"))
     groups = []
@@ -84,6 +84,7 @@ def run_isolated(**env):
             return subprocess.call(
                 ["unshare", "-Cimnpuf", "--mount-proc", "--kill-child", sys.executable, *sys.argv],
                 env={**os.environ, **env, "SCRATCH": scratch},
+                pass_fds=pass_fds,
                 preexec_fn=lambda: [(group / "cgroup.procs").write_text("0") for group in groups],
             )
     finally:
