@@ -10,7 +10,11 @@ endif()
 if(SKIFF_SANITIZER MATCHES "^(address|fuzzer)$")
   # With recovery compiled in, halt_on_error decides at run time whether a report ends the process.
   add_compile_options(-fsanitize=address,undefined -fsanitize-recover=address -fno-omit-frame-pointer)
-  add_compile_options(-fsanitize-ignorelist=${CMAKE_SOURCE_DIR}/cmake/sanitizer_ignorelist.txt)
+  set(ignorelist ${CMAKE_SOURCE_DIR}/cmake/sanitizer_ignorelist.txt)
+  if(CMAKE_GENERATOR STREQUAL "Ninja")  # ccache does not rewrite this path, so checkouts could not share objects
+    cmake_path(RELATIVE_PATH ignorelist BASE_DIRECTORY ${CMAKE_BINARY_DIR})
+  endif()
+  add_compile_options(-fsanitize-ignorelist=${ignorelist})
   add_compile_definitions(__SANITIZE_ADDRESS__)
   # As a PIE, each process would first apply millions of relocations for UBSan's source locations.
   add_link_options(-fsanitize=address,undefined -no-pie)
