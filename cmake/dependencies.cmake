@@ -38,6 +38,8 @@ add_compile_definitions(_GLIBCXX_ASSERTIONS)
 if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
   add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3)  # some distributions predefine another level
 endif()
+# For code that is compiled with -O0, where glibc warns of the macro. CMake would drop the same spelling as a duplicate.
+set(SKIFF_NO_FORTIFY "SHELL:-U _FORTIFY_SOURCE")
 add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
 
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers)

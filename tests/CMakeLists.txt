@@ -6,6 +6,7 @@ get_property(modules GLOBAL PROPERTY SKIFF_MODULES)
 # half the time.
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   set(CMAKE_CXX_FLAGS_RELEASE "-O0")
+  add_compile_options(${SKIFF_NO_FORTIFY})
 elseif(SKIFF_SANITIZER)
   string(APPEND CMAKE_CXX_FLAGS_DEBUG " -O0")
 endif()

@@ -31,7 +31,7 @@ else()
   add_executable(skiff_schema_compiler)
   skiff_add_unit(skiff_schema_compiler schema_compiler ${schema_compiler_sources})
   target_include_directories(skiff_schema_compiler PRIVATE ${CMAKE_SOURCE_DIR})
-  target_compile_options(skiff_schema_compiler PRIVATE -O0)  # most of the build waits for it
+  target_compile_options(skiff_schema_compiler PRIVATE -O0 ${SKIFF_NO_FORTIFY})  # most of the build waits for it
   set(schema_compiler skiff_schema_compiler)
 endif()
 add_custom_command(OUTPUT ${schema_tables} ${views}
