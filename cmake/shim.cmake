@@ -7,3 +7,5 @@ add_dependencies(skiff skiff-shim)
 target_sources(skiff PRIVATE cmake/shim_image.c)
 set_source_files_properties(cmake/shim_image.c PROPERTIES
   SKIP_PRECOMPILE_HEADERS ON OBJECT_DEPENDS ${CMAKE_BINARY_DIR}/skiff-shim COMPILE_OPTIONS -Wa,-I${CMAKE_BINARY_DIR})
+# ccache does not see the file that .incbin reads, and would return an object with an earlier shim.
+set_target_properties(skiff PROPERTIES C_COMPILER_LAUNCHER "")

@@ -46,6 +46,11 @@ def test_the_binary_is_a_static_pie(suffix):
     assert re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf
 
 
+def test_the_embedded_shim_is_the_one_that_was_built():
+    shim = pathlib.Path(build_output(SKIFF + "-shim")).read_bytes()
+    assert pathlib.Path(SKIFF).read_bytes().count(shim) == 1
+
+
 def test_all_code_is_compiled_with_checks():
     commands = json.loads(build_output(pathlib.Path(SKIFF).with_name("compile_commands.json")).read_text())
     assert len(commands) > 100, "the compilation database is incomplete"
