@@ -4,7 +4,7 @@
 add_compile_options(${SKIFF_COLD_OPTIONS})
 if(SKIFF_COLD_OPTIONS)
   set(SKIFF_PCH skiff_pch)
-  add_compile_options("SHELL:-D _FORTIFY_SOURCE=3")  # as in those headers
+  add_compile_options("$<$<CONFIG:Release>:SHELL:-D _FORTIFY_SOURCE=3>")  # as in those headers
 endif()
 file(GLOB sim_sources CONFIGURE_DEPENDS *.cpp)
 add_executable(sim)

@@ -56,6 +56,8 @@ def test_all_code_is_compiled_with_checks():
     assert len(commands) > 100, "the compilation database is incomplete"
     for command in commands:
         assert FLAGS <= set(command["command"].split()), f"{command['file']} lacks a hardening flag"
+        if "-U _FORTIFY_SOURCE" in command["command"]:
+            assert re.search(r" -o (tests/|CMakeFiles/skiff_schema_compiler)", command["command"]), command["file"]
 
 
 # The linker drops unused functions, so the last two exist only if the C library's calls are redirected to them.
