@@ -91,7 +91,7 @@ class ResultBase {
   bool has_error() const noexcept { return error_ != nullptr; }
   explicit operator bool() const noexcept { return error_ == nullptr; }
   // An empty Error if there is none.
-  const Error& error() const& noexcept;
+  const Error& error() const& noexcept SKIFF_LIFETIMEBOUND;
   Error error() const&&;
 
  protected:
@@ -167,7 +167,7 @@ class [[nodiscard]] Result : public ResultBase {
     if (has_value()) value_.~T();
   }
 
-  T& operator*() & noexcept {
+  T& operator*() & noexcept SKIFF_LIFETIMEBOUND {
     assert_value();
     return value_;
   }
@@ -179,11 +179,12 @@ class [[nodiscard]] Result : public ResultBase {
   T* operator->() noexcept SKIFF_LIFETIMEBOUND { return &**this; }
   const T* operator->() const noexcept SKIFF_LIFETIMEBOUND { return &**this; }
 
-  T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) & {
+  T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) & SKIFF_LIFETIMEBOUND {
     ensure_value(file, line);
     return value_;
   }
-  const T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) const& {
+  const T& value(const char* file = __builtin_FILE(),
+                 int line = __builtin_LINE()) const& SKIFF_LIFETIMEBOUND {
     ensure_value(file, line);
     return value_;
   }
