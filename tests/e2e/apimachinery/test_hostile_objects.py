@@ -7,13 +7,14 @@ from common import SANITIZER
 from manifests import binding
 from memory_cgroup import limit_memory
 from nodes import Server
+from slowdown import cpu_factor
 
 CONTAINER = {"name": "a", "image": "skiff/demo"}
 
 
 def limit_cpu_time(server):
     if not SANITIZER:
-        resource.prlimit(server.process.pid, resource.RLIMIT_CPU, (20, 20))
+        resource.prlimit(server.process.pid, resource.RLIMIT_CPU, (round(20 * cpu_factor()),) * 2)
 
 
 @pytest.fixture(scope="module")

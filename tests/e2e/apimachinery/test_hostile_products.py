@@ -11,6 +11,7 @@ from extensions import DEFINITIONS, admission_rule, bound_policy, crd, crd_versi
 from inflate import NAMESPACE, Inflater
 from manifests import manifest
 from memory_cgroup import peak_kib
+from slowdown import cpu_factor
 from x509 import RSA_KEY, new_certificate
 
 MAX_STALL_SECONDS = 1.5  # of the loop's CPU time
@@ -64,7 +65,7 @@ def load(inflater):
     load.api.wait_gone("crd", "ps.p.example", seconds=120)
     inflater.settle(2)
     assert load.server.running
-    assert SANITIZER or inflater.prober.longest < MAX_STALL_SECONDS
+    assert SANITIZER or inflater.prober.longest < MAX_STALL_SECONDS * cpu_factor()
     assert SANITIZER or peak_kib(load.server.process.pid) >> 10 < MAX_PEAK_MIB
     assert not re.search("unexpected exception|component failed", load.server.log())
 

@@ -3,6 +3,7 @@ import pytest
 
 from common import SANITIZER
 from inflate import Inflater
+from slowdown import cpu_factor
 
 MAX_STALL_SECONDS = 1.0  # of the loop's CPU time; work that is quadratic in the field takes several times as long
 SAMPLE_STRIDE = 40
@@ -33,7 +34,7 @@ def cases(inflater):
 
 def check(case, status, seconds):
     assert not isinstance(status, str), f"{case.name}: {status}"
-    assert SANITIZER or seconds <= MAX_STALL_SECONDS, case.name
+    assert SANITIZER or seconds <= MAX_STALL_SECONDS * cpu_factor(), case.name
     assert status == 201 or case.name not in KNOWN
 
 

@@ -20,6 +20,7 @@ from extensions import DEFINITIONS
 from memory_cgroup import limit_memory
 from nodes import Server
 from seeds import FIELDS, NAMES, create_from_yaml, signing_request
+from slowdown import cpu_factor
 
 FIELD_BYTES = 900_000  # below the 1 MiB limit of ConfigMaps and Secrets
 MAX_ITEMS = 20_000
@@ -309,6 +310,7 @@ class Prober(threading.Thread):
     def __init__(self, server):
         super().__init__(daemon=True)
         self.process, self.longest = server.process, 0.0
+        self.hung_seconds = HUNG_SECONDS * cpu_factor()
         self.connection = server.api.connect(timeout=None)
         self.start()
 
@@ -321,7 +323,7 @@ class Prober(threading.Thread):
                 sent = now = loop_seconds(self.process.pid)
                 while not select.select([self.connection.sock], [], [], 0.005)[0]:
                     self.longest = max(self.longest, now - sent)
-                    if now - sent > HUNG_SECONDS and not SANITIZER:
+                    if now - sent > self.hung_seconds and not SANITIZER:
                         self.process.kill()
                     now = loop_seconds(self.process.pid)
                 self.connection.getresponse().read()
