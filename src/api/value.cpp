@@ -434,4 +434,24 @@ bool Value::operator==(const Value& other) const noexcept {
   return true;
 }
 
+std::string_view json_type(const Value& v) {
+  switch (v.type()) {
+    case Value::Type::null:
+      return "null";
+    case Value::Type::boolean:
+      return "boolean";
+    case Value::Type::integer:
+      return "integer";
+    case Value::Type::number:
+      return "number";
+    case Value::Type::string:
+      return "string";
+    case Value::Type::array:
+      return "array";
+    case Value::Type::object:
+      return "object";
+  }
+  return "";
+}
+
 }  // namespace skiff::api

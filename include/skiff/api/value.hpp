@@ -280,6 +280,8 @@ Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits 
 void append_json(std::string& out, const Value& v);
 void append_json_string(std::string& out, std::string_view text);
 std::string to_json(const Value& v, int indent = 0);
+// The name of the type in JSON Schema, such as "boolean" or "integer".
+std::string_view json_type(const Value& v);
 // Sorts the members of every object in `v` by name, as Go encodes maps.
 Value with_sorted_keys(Value v);
 // YAML as kubectl prints it: members sorted, two spaces.

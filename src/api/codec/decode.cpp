@@ -55,22 +55,8 @@ std::pair<std::string_view, std::string_view> time_mismatch(std::string_view tex
 
 // As JSON names a value's type in messages: "string", "number 1.5", "bool", "array", "object".
 std::string json_type_name(const Value& v, bool with_number) {
-  switch (v.type()) {
-    case Value::Type::null:
-      return "null";
-    case Value::Type::boolean:
-      return "bool";
-    case Value::Type::integer:
-    case Value::Type::number:
-      return with_number ? "number " + number_text(v) : "number";
-    case Value::Type::string:
-      return "string";
-    case Value::Type::array:
-      return "array";
-    case Value::Type::object:
-      return "object";
-  }
-  return "";
+  if (v.is_number()) return with_number ? "number " + number_text(v) : "number";
+  return std::string(v.is_bool() ? "bool" : json_type(v));
 }
 
 // Checks and canonicalises a value that is not null. Errors carry upstream's wording.
@@ -79,7 +65,7 @@ Result<void> canonical_quantity(Value& v) {
                      : v.is_number() ? number_text(v)
                                      : to_json(v);  // never a quantity: gives upstream's error
   SKIFF_TRY(std::string canonical, Quantity::canonicalize(text));
-  if (!v.is_string() || v.as_string() != canonical) v = Value(std::move(canonical));
+  if (!v.is_string() || v.as_string() != canonical) v = Value(canonical);
   return {};
 }
 
@@ -96,7 +82,7 @@ Result<void> canonical_time(Value& v, bool micro) {
                        "\" as \"" + std::string(element) + "\"");
   }
   std::string canonical = micro ? format_micro_time(*time) : format_time(*time);
-  if (text != canonical) v = Value(std::move(canonical));
+  if (text != canonical) v = Value(canonical);
   return {};
 }
 

@@ -49,26 +49,6 @@ struct ValidationResult {
 // Errors of allOf, anyOf, oneOf and not have no field path; upstream prints this instead.
 constexpr std::string_view kNoPath = "<nil>";
 
-std::string_view json_type(const Value& v) {
-  switch (v.type()) {
-    case Value::Type::null:
-      return "null";
-    case Value::Type::boolean:
-      return "boolean";
-    case Value::Type::integer:
-      return "integer";
-    case Value::Type::number:
-      return "number";
-    case Value::Type::string:
-      return "string";
-    case Value::Type::array:
-      return "array";
-    case Value::Type::object:
-      return "object";
-  }
-  return "";
-}
-
 bool is_whole(const Value& v) {
   return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
 }
