@@ -206,7 +206,7 @@ Task<Result<bool>> Extender::bind(PodInfoPtr pod, std::string node) {
   Value body = Value::object({{"PodName", pod->key.name},
                               {"PodNamespace", pod->key.ns},
                               {"PodUID", pod->uid},
-                              {"Node", std::move(node)}});
+                              {"Node", node}});
   SKIFF_CO_TRY(const ExtenderMessage result,
                decode_reply(co_await send_request(options_.bind_verb, std::move(body))));
   if (!result.error.empty()) co_return unavailable(result.error);

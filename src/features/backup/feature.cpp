@@ -52,8 +52,8 @@ class BackupFeature final : public Feature {
 
   void add_status(api::Value& status) const override {
     if (!snapshots_) return;
-    for (std::string& failure : snapshots_->failures()) {
-      status.member("snapshotTroubles").push_back(std::move(failure));
+    for (const std::string& failure : snapshots_->failures()) {
+      status.member("snapshotTroubles").push_back(failure);
     }
   }
 

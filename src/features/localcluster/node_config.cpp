@@ -131,7 +131,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
       std::erase_if(components, [](const std::string& c) { return !agent::is_agent_component(c); });
       value = join(components, ",");
     }
-    config.set(flag.name, std::move(value));
+    config.set(flag.name, value);
   }
   auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
   labels.push_back(std::string(wellknown::kLocalCluster) + "=" + cluster.name());

@@ -7,7 +7,8 @@ namespace skiff {
 // Slots are numerous and are locked for a few instructions, so they have one mutex.
 static constinit std::mutex weak_slot_mutex;  // NOLINT
 
-WeakSlot& WeakSlot::operator=(const WeakSlot&) noexcept {
+WeakSlot& WeakSlot::operator=(const WeakSlot& other) noexcept {
+  if (this == &other) return *this;
   const std::lock_guard guard(weak_slot_mutex);
   content_.reset();
   return *this;

@@ -116,7 +116,7 @@ Value field_schema(Dialect dialect, const Field& f) {
   }
   std::string description(f.description);
   if (api::is_disabled(f)) description += " Not stored in this Kubernetes release.";
-  if (!description.empty()) out.set("description", std::move(description));
+  if (!description.empty()) out.set("description", description);
   if (!f.default_json.empty()) {
     if (auto value = api::parse_json(f.default_json)) out.set("default", std::move(*value));
   }
