@@ -2,6 +2,7 @@
 
 The tests of a module share one sandbox, and so the fixtures of module scope. A class, a test that is marked `isolated`, and
 the test after a failed one each get a new sandbox, in which all fixtures are set up again."""
+import contextlib
 import gc
 import multiprocessing.connection
 import os
@@ -35,7 +36,8 @@ def _tear_down(item):
 def _serve(session, connection):
     sandbox.call("prctl", sandbox.PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.geteuid() != 0:
-        tools.kubectl()  # a user namespace cannot return to the host's network to download it
+        with contextlib.suppress(AssertionError, OSError):  # a test that needs it reports the failure
+            tools.kubectl()  # a user namespace cannot return to the host's network to download it
     sandbox.enter()
     signal.signal(signal.SIGALRM, lambda *_: pytest.fail("the test exceeded its time limit"))
     config, is_last = session.config, False
