@@ -32,11 +32,11 @@ class FieldErrors {
   void warn(std::string message) {
     if (warnings_.size() < kMaxEntries) warnings_.push_back(std::move(message));
   }
-  std::span<const std::string> warnings() const noexcept { return warnings_; }
+  std::span<const std::string> warnings() const noexcept SKIFF_LIFETIMEBOUND { return warnings_; }
   // Whether further errors are dropped, in which case causes() may be incomplete.
   bool full() const noexcept { return causes_.size() >= kMaxEntries || bytes_ >= kMaxBytes; }
   bool empty() const noexcept { return causes_.empty(); }
-  std::span<const Cause> causes() const noexcept { return causes_; }
+  std::span<const Cause> causes() const noexcept SKIFF_LIFETIMEBOUND { return causes_; }
   // Returns Code::invalid with details: `Deployment.apps "web" is invalid: spec.replicas: Invalid
   // value: ...`, with multiple errors as `[a, b]`. The list must not be empty.
   Error to_error(std::string_view group, std::string_view kind, std::string_view name) const;

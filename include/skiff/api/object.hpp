@@ -46,13 +46,13 @@ class Object {
   static ObjectPtr make(const Value& root);
   ~Object();
 
-  std::string_view json() const noexcept { return json_; }
+  std::string_view json() const noexcept SKIFF_LIFETIMEBOUND { return json_; }
   // The document, without metadata.managedFields and null fields (null_fields.hpp). Empty unless
   // json() is a well-formed object.
   const Value& root() const;
   // Parts of json(); empty if absent.
-  std::string_view metadata_json() const;
-  std::string_view managed_fields() const;
+  std::string_view metadata_json() const SKIFF_LIFETIMEBOUND;
+  std::string_view managed_fields() const SKIFF_LIFETIMEBOUND;
   // metadata.managedFields, or null. A fieldsV1 object is a string here, which holds its JSON.
   const Value& managed_entries() const;
   const Value& operator[](std::string_view key) const { return root()[key]; }

@@ -38,7 +38,9 @@ class LabelSelector {
   static bool matches(const Requirement& r, const Value& labels);
   bool empty() const noexcept { return requirements_.empty() && !selects_nothing_; }
   bool selects_nothing() const noexcept { return selects_nothing_; }
-  std::span<const Requirement> requirements() const noexcept { return requirements_; }
+  std::span<const Requirement> requirements() const noexcept SKIFF_LIFETIMEBOUND {
+    return requirements_;
+  }
   std::string to_string() const;  // round-trips through parse()
   void add(Requirement r) { requirements_.push_back(std::move(r)); }
 
@@ -59,7 +61,9 @@ class FieldSelector {
   bool matches(
       const Value& object) const;  // absent fields read as ""; numbers and booleans as text
   bool empty() const noexcept { return requirements_.empty(); }
-  std::span<const Requirement> requirements() const noexcept { return requirements_; }
+  std::span<const Requirement> requirements() const noexcept SKIFF_LIFETIMEBOUND {
+    return requirements_;
+  }
   std::string to_string() const;  // round-trips through parse()
   void add(Requirement r) { requirements_.push_back(std::move(r)); }
 

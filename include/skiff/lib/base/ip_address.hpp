@@ -22,7 +22,7 @@ struct IpAddress {
   static Result<IpAddress> parse(std::string_view text);
   static IpAddress v4(std::uint32_t host_order) noexcept;
   std::uint32_t v4_value() const noexcept;  // host order; IPv4 only
-  std::span<const std::uint8_t> view() const noexcept {
+  std::span<const std::uint8_t> view() const noexcept SKIFF_LIFETIMEBOUND {
     return {bytes.data(), v6 ? std::size_t{16} : std::size_t{4}};
   }
   bool loopback() const noexcept;

@@ -5,6 +5,8 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/lib/base/lifetime.hpp"
+
 namespace skiff::http {
 
 // One entry of an Accept header. The type/subtype and the parameter names are in lower case.
@@ -12,7 +14,7 @@ struct MediaRange {
   std::string type;
   std::vector<std::pair<std::string, std::string>> parameters;
   double quality = 1;
-  std::string_view parameter(std::string_view name) const noexcept;
+  std::string_view parameter(std::string_view name) const noexcept SKIFF_LIFETIMEBOUND;
 };
 
 // Returns at most 64 entries, the highest quality first.

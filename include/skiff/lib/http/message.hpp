@@ -32,10 +32,10 @@ class Headers {
   };
 
   // The first value, or "" when absent.
-  std::string_view get(std::string_view name) const noexcept;
-  const std::string* find(std::string_view name) const noexcept;  // null when absent
+  std::string_view get(std::string_view name) const noexcept SKIFF_LIFETIMEBOUND;
+  const std::string* find(std::string_view name) const noexcept SKIFF_LIFETIMEBOUND;  // or null
   bool has(std::string_view name) const noexcept { return find(name) != nullptr; }
-  std::vector<std::string_view> all(std::string_view name) const;
+  std::vector<std::string_view> all(std::string_view name) const SKIFF_LIFETIMEBOUND;
   // Returns true if `token` is in the comma-separated list of any field called `name`.
   bool has_token(std::string_view name, std::string_view token) const noexcept;
 
@@ -86,10 +86,10 @@ class Query {
  public:
   static Result<Query> parse(std::string_view text);  // without the '?'
 
-  std::string_view get(std::string_view key) const noexcept;  // first value or ""
-  const std::string* find(std::string_view key) const noexcept;
+  std::string_view get(std::string_view key) const noexcept SKIFF_LIFETIMEBOUND;  // first, or ""
+  const std::string* find(std::string_view key) const noexcept SKIFF_LIFETIMEBOUND;
   bool has(std::string_view key) const noexcept { return find(key) != nullptr; }
-  std::vector<std::string_view> all(std::string_view key) const;
+  std::vector<std::string_view> all(std::string_view key) const SKIFF_LIFETIMEBOUND;
   void add(std::string key, std::string value) {
     pairs_.emplace_back(std::move(key), std::move(value));
   }

@@ -98,7 +98,7 @@ class Rule {
   Rule& comment(std::string_view text);  // shown by `nft list`; up to 128 bytes
 
   ByteView expressions() const noexcept { return expressions_; }
-  std::string_view comment_text() const noexcept { return comment_; }
+  std::string_view comment_text() const noexcept SKIFF_LIFETIMEBOUND { return comment_; }
   bool operator==(const Rule&) const = default;
 
  private:
