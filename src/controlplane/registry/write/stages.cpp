@@ -155,9 +155,9 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
     // A webhook may have enlarged the document. No step after admission uses a worker.
     const bool large = std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes;
     if (stage != Stage::admitted && (large || uses_schema)) {
-      SKIFF_CO_CHECK(
-          co_await run_offloading(context->user ? tenant_of(context->user->name) : "", advance,
-                                  large ? StepPlacement::worker : StepPlacement::loop_first));
+      auto tenant = context->user ? tenant_of(context->user->name) : "";
+      const auto placement = large ? StepPlacement::worker : StepPlacement::loop_first;
+      SKIFF_CO_CHECK(co_await run_offloading(std::move(tenant), advance, placement));
     } else {
       SKIFF_CO_CHECK(advance());
     }
