@@ -60,6 +60,13 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
   add_link_options(-Wl,--gc-sections)
 endif()
 
+# Header-only libraries. They apply to all targets, because those share the precompiled headers.
+foreach(header boost/asio.hpp fmt/format.h rapidjson/reader.h protozero/pbf_reader.hpp CLI/CLI.hpp)
+  cmake_path(GET header PARENT_PATH library)
+  find_path(SKIFF_INCLUDE_${library} ${header} REQUIRED)
+  include_directories(SYSTEM ${SKIFF_INCLUDE_${library}})
+endforeach()
+
 function(skiff_dependency name)
   cmake_parse_arguments(ARG "" "" "LIBS;DEFINITIONS" ${ARGN})
   add_library(skiff_dep_${name} INTERFACE)
