@@ -14,6 +14,8 @@ import sysroot
 from common import ROOT, SKIFF, run
 
 pytestmark = pytest.mark.release_build
+# For comparisons with this host's packages. A release that SKIFF selects has those of Debian 13.
+HOST_BUILD = ROOT / "build/skiff" if (ROOT / "build/skiff").exists() else SKIFF
 
 
 def output(*command):
@@ -33,8 +35,8 @@ def release():
     return directory
 
 
-def linked():
-    return {each["package"]: each for each in json.loads(output(SKIFF, "version", "-o", "json"))["libraries"]}
+def linked(binary=SKIFF):
+    return {each["package"]: each for each in json.loads(output(binary, "version", "-o", "json"))["libraries"]}
 
 
 def components(directory):
@@ -125,14 +127,14 @@ def package_with_archive(suites):
         )
     (archive / "sources.list").write_text(sources)
     (archive / "apt.conf").write_text(f'Dir::Etc::sourcelist "{archive}/sources.list"; Dir::Etc::sourceparts "-";\n')
-    done = releases.make(SKIFF, archive / "release", ok=False, APT_CONFIG=str(archive / "apt.conf"))
+    done = releases.make(HOST_BUILD, archive / "release", ok=False, APT_CONFIG=str(archive / "apt.conf"))
     assert (done.returncode == 0) == (archive / "release").exists(), f"{done.returncode}: {done.stderr}"
     return done
 
 
 @pytest.mark.full
 def test_pending_updates_stop_a_release():
-    current = {name: each["version"] for name, each in linked().items()}
+    current = {name: each["version"] for name, each in linked(HOST_BUILD).items()}
     fixed = {"libssl-dev": current["libssl-dev"] + "+fix1"}
     older = {"libssl-dev": "1.0-1"}
     suites = {"": current, "-security": older, "-backports": {**current, "libssl-dev": "99-1~bpo"}}
@@ -157,7 +159,7 @@ def test_every_library_is_known():
     archives = re.findall(r"^SKIFF_LIB_\w+:FILEPATH=.*/(\S+)$", cache.read_text(), re.MULTILINE)
     assert "libssl.a" in archives
     owners = output("dpkg-query", "-S", *(f"*/{name}" for name in archives)).splitlines()
-    known = set(linked())
+    known = set(linked(HOST_BUILD))
     for name in archives:
         packages = {line.partition(":")[0] for line in owners if line.endswith("/" + name)}
         assert packages & known, f"{name} is in {packages}: add its package to third_party/packages.txt"
