@@ -307,7 +307,11 @@ std::string error_line(const Error& error) {
     if (code == named)
       return fmt::format("Error from server ({}): {}", status_reason(code), error.message);
   }
-  return "Error from server: " + error.message;
+  std::string text = "Error from server: " + error.message;
+  for (const Cause& cause : error.details ? error.details->causes : std::vector<Cause>())
+    if (error.message.find(cause.message) == std::string::npos)  // as in a webhook's denial
+      text += fmt::format("\n* {}: {}", cause.field, cause.message);
+  return text;
 }
 
 }  // namespace skiff::kubectl

@@ -35,9 +35,8 @@ std::string go_json(const api::Value& value, int indent = 0);
 // kubectl's templates (documentation, "JSONPath Support"): text, {.paths}, {range}...{end}.
 Result<std::string> execute_jsonpath(const std::string& text, const api::Value& document);
 
-// Formats errors as kubectl does.
-// "Error from server (NotFound): pods "x" not found" for what the server refused, "error: ..." for
-// what is wrong with the command itself.
+// As kubectl: "Error from server (NotFound): pods "x" not found" for what the server refused, and
+// "error: ..." for a wrong command. Causes that the message lacks follow on lines of their own.
 std::string error_line(const Error& error);
 
 }  // namespace skiff::kubectl
