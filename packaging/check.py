@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs every check of a release on the binaries in build/package, which ./dev package all has made from this commit, and
 prints one table. That takes many hours. A check that has passed for the same commit and binaries is not repeated, so an
-interrupted run can be resumed. The logs are in build/release-check."""
+interrupted run can be resumed, and different checks can run at once. The logs are in build/release-check."""
 import argparse
 import gzip
 import hashlib
@@ -9,7 +9,6 @@ import json
 import os
 import pathlib
 import platform
-import shutil
 import signal
 import subprocess
 import sys
@@ -22,7 +21,6 @@ import make
 
 ROOT = make.ROOT
 PACKAGE, STATE = ROOT / "build/package", ROOT / "build/release-check"
-RESULTS = STATE / "results.json"
 HOST = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 
 
@@ -48,12 +46,28 @@ def checks(previous):
     }
 
 
+def replace(path, content, mode=0o644):
+    """Atomically, and only if it differs, because another run may be using the file."""
+    if path.exists() and path.read_bytes() == content:
+        return
+    path.parent.mkdir(parents=True, exist_ok=True)
+    temporary = path.with_name(f"{path.name}.{os.getpid()}")
+    temporary.write_bytes(content)
+    temporary.chmod(mode)
+    temporary.replace(path)
+
+
+def clean_commit():
+    """Returns HEAD, and exits if the checkout differs from it."""
+    if make.git("status", "--porcelain", "--untracked-files=no"):
+        sys.exit("failed to check the release: the checkout has changes; commit them and run ./dev package all")
+    return make.git("rev-parse", "HEAD")[0]
+
+
 def unpack():
     """Returns the packaged binaries by architecture. Each has its symbols beside it, as in a build directory."""
     if subprocess.run("cd build/package && sha256sum --check --quiet --strict SHA256SUMS", shell=True).returncode:
         sys.exit("failed to verify build/package; run ./dev package all")
-    if make.git("status", "--porcelain", "--untracked-files=no"):
-        sys.exit("failed to check the release: the checkout has changes; commit them and run ./dev package all")
     binaries = {}
     for architecture in make.ARCHITECTURES.values():
         for path in PACKAGE.glob(f"skiff-*-linux-{architecture}.tar.gz"):
@@ -61,20 +75,19 @@ def unpack():
                 if archive.next().mtime != make.epoch():
                     sys.exit(f"failed to check {path.name}: it is from another commit; run ./dev package all")
             binary = binaries[architecture] = STATE / architecture / "skiff"
-            binary.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(PACKAGE / f"skiff-linux-{architecture}", binary)
+            replace(binary, (PACKAGE / f"skiff-linux-{architecture}").read_bytes(), 0o755)
             symbols = gzip.decompress((PACKAGE / f"skiff-linux-{architecture}.debug.gz").read_bytes())
-            binary.with_suffix(".debug").write_bytes(symbols)
+            replace(binary.with_suffix(".debug"), symbols)
     return binaries
 
 
-def inputs_digest(check, binaries):
+def inputs_digest(check, commit, binaries):
     """Returns what a result is valid for. Raises FileNotFoundError if the check cannot run."""
     if missing := set(check.binaries.values()) - set(binaries):
         raise FileNotFoundError(f"no package for {', '.join(sorted(missing))}")
     files = [binaries[each] for each in check.binaries.values()]
     files += [each for each in check.arguments if isinstance(each, pathlib.Path)]
-    digest = hashlib.sha256(make.git("rev-parse", "HEAD")[0].encode())
+    digest = hashlib.sha256(commit.encode())
     for path in files:
         if not path.exists():
             raise FileNotFoundError(f"no file {path}")
@@ -121,27 +134,28 @@ def main():
         parser.error(f"there is no check {', '.join(sorted(unknown))}")
     previous = options.previous.resolve()
     os.chdir(ROOT)
-    binaries, selected = unpack(), options.only or names
-    results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
+    commit, binaries, selected = clean_commit(), unpack(), options.only or names
     rows = {"libraries": library_row(binaries) if "libraries" in selected else ("not run", "")}
     for name, check in checks(previous).items():
         try:
-            inputs = inputs_digest(check, binaries)
+            inputs = inputs_digest(check, commit, binaries)
         except FileNotFoundError as error:
             rows[name] = "not run", str(error)
             continue
-        result = results[name] if results.get(name, {}).get("inputs") == inputs else None
+        record = STATE / f"{name}-{inputs}.json"
+        result = json.loads(record.read_text()) if record.exists() else None
         if name in selected and not (result and result["passed"]):
-            result = results[name] = {**run(name, check, binaries), "inputs": inputs}
-            RESULTS.with_suffix(".new").write_text(json.dumps(results, indent=1))
-            RESULTS.with_suffix(".new").replace(RESULTS)
+            result = run(name, check, binaries)
+            if clean_commit() != commit:
+                sys.exit(f"failed to check the release: the checkout moved to another commit during {name}")
+            replace(record, json.dumps(result).encode())
         if not result:
             rows[name] = "not run", ""
         elif result["passed"]:
             rows[name] = "passed", f"{result['seconds'] / 60:.0f} min"
         else:
             rows[name] = "FAILED", f"see {STATE.relative_to(ROOT)}/{name}.log"
-    print(f"\nskiff {make.project_version()}, commit {make.git('rev-parse', '--short', 'HEAD')[0]}")
+    print(f"\nskiff {make.project_version()}, commit {commit[:9]}")
     for name, (verdict, detail) in rows.items():
         print(f"{name:16} {verdict:8} {detail}".rstrip())
     return any(rows[name][0] != "passed" for name in selected)

@@ -13,7 +13,7 @@ from common import ROOT, SKIFF, run
 pytestmark = [pytest.mark.full, pytest.mark.release_build]
 DEV = """#!/bin/sh
 echo "$* ${SKIFF:+$(cmp $SKIFF build/package/skiff-linux-*64 && test -s $SKIFF.debug && echo packaged)}" >> build/calls
-test ! -e build/$1-fails
+test ! -e build/during-$1 || sh build/during-$1
 """
 PACKAGED_AT = "1700000000 +0000"
 
@@ -51,13 +51,13 @@ def check(checkout, *arguments):
 
 
 def test_only_what_has_not_passed_is_repeated(checkout):
-    (checkout / "build/soak-fails").touch()
+    (checkout / "build/during-soak").write_text("false")
     done, verdicts, calls = check(checkout, "tests", "soak")
     assert calls == ["test --full --strict-skips packaged", "soak 1h packaged"]
     assert done.returncode == 1
     assert [verdicts[name] for name in ("tests", "soak", "systemd")] == ["passed", "FAILED", "not run"]
 
-    (checkout / "build/soak-fails").unlink()
+    (checkout / "build/during-soak").unlink()
     done, verdicts, calls = check(checkout, "tests", "soak")
     assert (done.returncode, calls, verdicts["soak"]) == (0, ["soak 1h packaged"], "passed")
 
@@ -69,6 +69,20 @@ def test_a_result_holds_only_for_its_commit_and_binaries(checkout):
         assert len(check(checkout, "upgrade", "--previous", previous)[2]) == expected_runs
     commit(checkout, PACKAGED_AT)
     assert len(check(checkout, "upgrade", "--previous", previous)[2]) == 1
+
+
+def test_two_runs_at_once_keep_both_results(checkout):
+    (checkout / "build/during-soak").write_text(f"{sys.executable} packaging/check.py tests")
+    assert len(check(checkout, "soak")[2]) == 2
+    done, _, calls = check(checkout, "tests", "soak")
+    assert (done.returncode, calls) == (0, [])
+
+
+def test_a_check_does_not_count_if_the_commit_changes_meanwhile(checkout):
+    commit(checkout, PACKAGED_AT)
+    (checkout / "build/during-soak").write_text("git checkout HEAD^")
+    done, verdicts, _ = check(checkout, "soak")
+    assert done.returncode == 1 and "moved to another commit" in done.stderr and verdicts == {}
 
 
 def test_a_check_without_its_binary_or_debians_index_does_not_pass(checkout):
