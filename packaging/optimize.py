@@ -28,6 +28,8 @@ RECORDINGS = BUILD / OUTPUT / "recordings"
 GENERATE = [f"-fprofile-generate={RECORDINGS}", "-fprofile-update=atomic"]
 # The warning is about a function that has changed since the profile was recorded.
 USE = [f"-fprofile-use={MERGED}", "-Werror=backend-plugin", "-flto=thin"]
+# Inlining by the profile makes the binary larger than its limit (e2e.package) without these.
+LINK = ["-fuse-ld=lld", "-Wl,--icf=safe,-z,pack-relative-relocs"]
 
 
 def run(*command, **options):
@@ -57,7 +59,11 @@ def build(options):
     steps = subprocess.check_output(["ninja", "-t", "commands", "-s", "skiff"], text=True).split("&&")
     link = shlex.split(next(step for step in steps if " -o skiff " in step))
     output = link.index("-o") + 1
-    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], "-fuse-ld=lld")
+    # LTO inlines again, and needs the same thresholds (cmake/modules.cmake).
+    thresholds = {
+        f"-Wl,{option}" for command in commands.values() for option in command if option.startswith("-mllvm=")
+    }
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *LINK, *sorted(thresholds))
 
 
 def run_workloads():

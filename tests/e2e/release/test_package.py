@@ -58,6 +58,10 @@ def test_the_debian_package_has_the_binary_a_service_and_settings(release, tmp_p
     assert (tmp_path / "etc/skiff.yaml").exists()
 
 
+def test_the_binary_has_at_most_45_mb():
+    assert pathlib.Path(SKIFF).stat().st_size <= 45_000_000
+
+
 @pytest.mark.parametrize("folder", ["src/lib/base", "include/skiff", "build/generated", "build/unity"])
 def test_the_binary_does_not_contain_the_checkouts_path(folder):
     count = pathlib.Path(SKIFF).read_bytes().count(b"\0" + bytes(ROOT / folder))
