@@ -212,7 +212,8 @@ std::string HostRecord::path_of(const HostChange& change) const {
 bool HostRecord::exists() const { return ::access(directory_.c_str(), F_OK) == 0; }
 
 Result<void> HostRecord::create() const {
-  if (::mkdir(directory_.c_str(), 0700) == 0 || errno == EEXIST) return {};
+  if (::mkdir(directory_.c_str(), 0700) == 0) return files::sync_parent_directory(directory_);
+  if (errno == EEXIST) return {};
   return errno_error(errno, "failed to create " + directory_);
 }
 
@@ -221,10 +222,7 @@ Result<void> HostRecord::add(const HostChange& change) const {
   const std::string text = encode_change(change);
   if (const auto recorded = files::read(path); recorded && *recorded == text) return {};
   SKIFF_CHECK(create());
-  files::AtomicFile file(path);
-  SKIFF_CHECK(file.open());
-  SKIFF_CHECK(file.write(text));
-  return file.commit();
+  return files::write_private(path, text);  // it must survive whatever the change survives
 }
 
 void HostRecord::forget(const HostChange& change) const { ::unlink(path_of(change).c_str()); }

@@ -161,6 +161,17 @@ def test_uninstall_keeps_a_binary_that_was_there_before():
     assert os.path.exists(INSTALLED) and not os.path.exists(UNIT)
 
 
+@pytest.mark.isolated
+def test_the_record_for_uninstall_is_on_disk_before_the_binary():
+    """Otherwise, after a power cut, the binary would count as the administrator's."""
+    trace = "strace -y -o trace --trace=fsync,sendfile,copy_file_range --inject=sendfile,copy_file_range:signal=KILL"
+    run(*trace.split(), SKIFF, "install", "--", "--data-dir", DATA, ok=False)
+    entries = list(pathlib.Path("/etc/skiff.installed").iterdir())
+    assert entries and not os.path.exists(INSTALLED)
+    for synced in "/etc>", "/etc/skiff.installed>", *entries:
+        assert f"<{synced}" in text_of("trace")
+
+
 def test_it_says_how_to_test_the_firewall(installed):
     assert "A host firewall can block pods; skiff status" in installed
     wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))
