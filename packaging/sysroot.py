@@ -4,6 +4,7 @@
 Unpacks Debian 13's packages for ARCHITECTURE into DIRECTORY, from the host's mirrors. Those of Debian 12 have a time_t of
 32 bits on armhf. apt uses a private list directory and dpkg's database is not touched, so the host is unchanged and root
 is not needed. DIRECTORY/packages lists them for packaging/libraries.py."""
+import os
 import pathlib
 import shutil
 import subprocess
@@ -97,6 +98,12 @@ def fill(architecture, target):
                 ["dpkg-deb", "-W", "--showformat", PACKAGE_FORMAT, package], check=True, capture_output=True, text=True
             ).stdout
         )
+    # Clang names the C++ headers lib/gcc/.../../../include/c++, and ninja removes the ".." without following the link lib.
+    # If it finds no file there, every build starts over.
+    for headers in fresh.glob("usr/include/**/c++"):
+        link = fresh / headers.relative_to(fresh / "usr")
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(os.path.relpath(headers, link.parent))
     (fresh / "packages").write_text("".join(line for line in taken if not line.startswith(KERNEL_HEADERS)))
     shutil.rmtree(state)
     shutil.rmtree(target, ignore_errors=True)
