@@ -172,8 +172,9 @@ def test_ingresses_with_expensive_patterns_are_limited(load):
     ingress("classes", ["/" + r"\PL" * 300_000], "use-regex", "true")
     ingress("restricted", ["/" + r"\PL" * 300_000], "allowlist-source-range", "10.0.0.0/8")
     ingress("repeats", [f"/{i}" + ".{1000}" * 5 for i in range(1000)], "use-regex", "true")
+    ingress("folded", [f"/{i}" + r"\p{Any}" * 10 for i in range(15)], "use-regex", "true")
     for n in range(30):
-        ingress(f"many-{n}", [f"/{i}" + r"\PL" * 10 for i in range(15)], "use-regex", "true")
+        ingress(f"many-{n}", [f"/{i}" + r"[a-\xff]" * 10 for i in range(15)], "use-regex", "true")
     load.wait_for_log(f"ingress/{NAMESPACE}/many-")
 
 

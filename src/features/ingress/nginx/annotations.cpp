@@ -12,19 +12,24 @@ namespace {
 
 constexpr std::uint64_t kDefaultMaxBodyBytes = 1024 * 1024;
 constexpr std::size_t kMaxRegexPaths = 1000;
+constexpr std::size_t kMaxParsingCost = 32 * 1024, kMaxCost = 4 * kMaxParsingCost;
 
 bool has_nginx_prefix(const api::Member& annotation) {
   return annotation.name.starts_with(kPrefix);
 }
 
-constexpr std::size_t kMaxParsingCost = 32 * 1024;
-
 // The pattern that the router makes of a path.
 std::string routed_pattern(std::string_view path) { return "(?i)(?:" + std::string(path) + ").*"; }
 
+// In a pattern for bytes, RE2 2024 folds the case of each code point of a class such as \pL.
+bool is_slow_to_parse(std::string_view pattern) {
+  for (std::size_t i = 0; i + 1 < pattern.size(); i += pattern[i] == '\\' ? 2 : 1)
+    if (pattern.substr(i, 2) == "\\p" || pattern.substr(i, 2) == "\\P") return true;
+  return api::min_regex_cost(pattern) > kMaxParsingCost;
+}
+
 api::RegexVerdict check_path_pattern(std::string_view pattern) {
-  constexpr std::size_t kMaxCost = 4 * kMaxParsingCost;
-  if (api::min_regex_cost(pattern) > kMaxParsingCost) return {false, pattern.size()};
+  if (is_slow_to_parse(pattern)) return {false, pattern.size()};
   if (is_plain_path(pattern)) return {true, pattern.size()};
   const auto verdict = api::check_regex(routed_pattern(pattern), api::RegexUse::byte_route);
   return {verdict.valid && verdict.cost <= kMaxCost, verdict.cost};
@@ -118,7 +123,7 @@ bool is_plain_path(std::string_view pattern) {
 std::size_t pattern_cost(std::string_view pattern) { return check_path_pattern(pattern).cost; }
 
 Task<std::size_t> pattern_cost_offloading(std::string pattern) {
-  if (api::min_regex_cost(pattern) <= kMaxParsingCost && !is_plain_path(pattern)) {
+  if (!is_slow_to_parse(pattern) && !is_plain_path(pattern)) {
     co_await api::check_regex_offloading(routed_pattern(pattern), api::RegexUse::byte_route);
   }
   co_return pattern_cost(pattern);

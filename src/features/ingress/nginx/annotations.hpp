@@ -136,7 +136,7 @@ Annotations parse_and_check_annotations(networkingv1::Ingress ingress);
 // The part of `ingress` that parse_annotations() reads.
 Document<networkingv1::Ingress> annotation_source(networkingv1::Ingress ingress);
 
-// Whether RE2 accepts `pattern` within the size limit for paths and annotations.
+// Whether RE2 accepts the path or annotation within a size limit, and it has no Unicode class.
 bool is_valid_pattern(std::string_view pattern);
 
 // Replaces each $NAME, ${NAME} and $DIGIT by `value_of(NAME)`. A parsed Template contains only
@@ -144,8 +144,6 @@ bool is_valid_pattern(std::string_view pattern);
 // request_method, remote_addr, server_port and digits.
 std::string expand(std::string_view text,
                    const std::function<std::string(std::string_view name)>& value_of);
-
-// The cost of the paths and annotations that nginx::is_valid_pattern() checks. Thread-safe.
 
 // Whether `pattern` has no groups, classes, escapes or operators, so checking it compiles nothing.
 bool is_plain_path(std::string_view pattern);

@@ -121,4 +121,10 @@ TEST_CASE("a full LruMap drops the least recently used entry") {
   CHECK(map["b"] == 0);
 }
 
+TEST_CASE("a pattern cannot have a Unicode class") {
+  for (const char* pattern : {R"(/\pL)", R"(/[a\P{Greek}])", R"(/\\\pL)", R"(/\Q\\E\pL)"})
+    CHECK_FALSE(skiff::ingress::nginx::is_valid_pattern(pattern));
+  CHECK(skiff::ingress::nginx::is_valid_pattern(R"(CN=corp\\peter)"));
+}
+
 }  // namespace policy_test
