@@ -4,6 +4,7 @@ Each flood is bounded and stops as soon as the limit is exceeded."""
 import contextlib
 import http.client
 import json
+import os
 import resource
 import select
 import socket
@@ -140,6 +141,12 @@ def is_served(connection, credentials):
 @pytest.fixture(scope="module", autouse=True)
 def many_files():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def one_arena():
+    """As with a memory limit of up to 1 GiB. Otherwise the peak includes what each thread has freed after earlier floods."""
+    os.environ["MALLOC_ARENA_MAX"] = "1"
 
 
 @pytest.fixture(scope="module")
