@@ -211,17 +211,12 @@ std::string HostRecord::path_of(const HostChange& change) const {
 
 bool HostRecord::exists() const { return ::access(directory_.c_str(), F_OK) == 0; }
 
-Result<void> HostRecord::create() const {
-  if (::mkdir(directory_.c_str(), 0700) == 0) return files::sync_parent_directory(directory_);
-  if (errno == EEXIST) return {};
-  return errno_error(errno, "failed to create " + directory_);
-}
+Result<void> HostRecord::create() const { return files::make_private_directory(directory_); }
 
 Result<void> HostRecord::add(const HostChange& change) const {
   const std::string path = path_of(change);
   const std::string text = encode_change(change);
   if (const auto recorded = files::read(path); recorded && *recorded == text) return {};
-  SKIFF_CHECK(create());
   return files::write_private(path, text);  // it must survive whatever the change survives
 }
 
