@@ -51,7 +51,8 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
                  (cost += pattern_cost(path.path())) > api::kMaxRegexCost) {
         in.reject(regex_cause, "has paths that are too expensive to compile");
       } else if (!is_valid_pattern(path.path())) {
-        in.reject(regex_cause, "requires paths in RE2 syntax, unlike " + path.path().substr(0, 80));
+        in.reject(regex_cause, "requires paths in RE2 syntax without Unicode classes, unlike " +
+                                   path.path().substr(0, 80));
       }
     }
   }

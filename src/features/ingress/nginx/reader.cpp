@@ -147,7 +147,7 @@ Cidrs Reader::cidrs(std::string_view name) {
 std::string Reader::pattern(std::string_view name) {
   std::string value = text(name);
   if (value.empty() || is_valid_pattern(value)) return value;
-  reject(name, "must be a regular expression in RE2 syntax");
+  reject(name, "must be a regular expression in RE2 syntax without Unicode classes");
   return "";
 }
 
