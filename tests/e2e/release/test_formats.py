@@ -1,14 +1,20 @@
 """This build reads what earlier releases wrote: the files in tests/upgrade/formats/CLUSTER_VERSION. With --record, it
 first writes those of its own newest cluster version, which must not exist. Their keys protect nothing."""
 import json
+import platform
+import re
 import tarfile
 
 import pytest
 
+import sandbox
 from api import ApiError
-from common import ROOT, run
-from manifests import manifest, service
+from common import ROOT, run, wait_for
+from images import docker_archive, layer_of
+from local_clusters import LocalUser
+from manifests import BUSYBOX, busybox_pod, deployment, manifest, service
 from nodes import Server
+from pods import claim, claimed
 
 FORMATS = ROOT / "tests/upgrade/formats"
 FLAGS = ["--node-name", "one", "--disable", "kubelet,network,proxy,dns,ingress,helm,controllers,scheduler"]
@@ -25,6 +31,18 @@ spec:
 ---
 {apiVersion: example.com/v1, kind: Sample, metadata: {name: a, namespace: kept}, size: 1}
 """
+VOLUMES = [
+    {"name": "claim", **claimed("kept")},
+    {"name": "image", "image": {"reference": "kept:1", "pullPolicy": "Never"}},
+    {"name": "secret", "secret": {"secretName": "kept"}},
+]
+MOUNTS = {"volumeMounts": [{"name": volume["name"], "mountPath": "/" + volume["name"]} for volume in VOLUMES]}
+
+
+def passphrase_flag():
+    path = sandbox.directory() / "passphrase"
+    path.write_text("the passphrase of the test data\n")
+    return f"--passphrase-file={path}"
 
 
 def upgrade_status(server):
@@ -59,17 +77,48 @@ def record(name, *flags):
     (directory / f"{name}.json").write_text(json.dumps(objects(server), indent=1) + "\n")
     if name == "single":
         server.skiff("snapshot", "save", directory / "single.snapshot")
+        server.skiff("snapshot", "save", directory / "encrypted.snapshot", passphrase_flag())
     server.kill()  # so that the writes are still in the write-ahead log or the Raft log
     with tarfile.open(directory / f"{name}.tar.xz", "w:xz") as archive:
         for entry in sorted(server.data.iterdir()):
             if entry.name not in ("reserve", "owner.json", "snapshots", "crashes", "kubeconfig"):
                 archive.add(entry, entry.name)
+    return directory
+
+
+def run_with_volumes(user, script):
+    user.load()
+    api = user.api("kept")
+    api.create(busybox_pod("script", script, MOUNTS, volumes=VOLUMES, restartPolicy="Never"))
+    api.wait_phase("script", "Succeeded")
+    return api.logs("script")
+
+
+def record_local_cluster(directory):
+    """Its directory has the files of a node, and a save."""
+    user = LocalUser()
+    user.skiff("up kept")
+    docker_archive(user.home / "kept.tar", "kept:1", ["none"], layers=[layer_of(file=b"image\n")])
+    user.skiff("image import kept.tar")
+    user.kubectl("create secret generic kept --from-literal=file=secret")
+    user.api("kept").create(claim("kept"), deployment("web", container=MOUNTS, volumes=VOLUMES))
+    run_with_volumes(user, "echo claim > /claim/file")
+    user.kubectl("rollout status deployment/web")
+    user.kubectl("delete pod script")
+    wait_for("the removal of busybox", lambda: user.skiff("image rm", BUSYBOX, ok=False).returncode == 0)
+    user.skiff("save kept")
+    user.skiff("stop kept")
+    # Copies of the binary and of the host's files, which the next start makes again.
+    copies = "skiff", "node-1/images/builtin", "node-1/root/etc", "saved/node-1/root/etc"
+    run("rm", "-r", *copies, cwd=user.clusters / "kept")
+    user.skiff("export kept", directory / "local.export")
+    run("tar", "-caf", directory / "local.tar.xz", "--xattrs", "--exclude=reserve", "-C", user.clusters, "kept")
 
 
 @pytest.fixture(scope="module")
 def recordings(pytestconfig):
     if pytestconfig.option.record:
-        record("single")
+        record_local_cluster(record("single"))
         record("raft", "--cluster-init")
     return sorted(FORMATS.iterdir())
 
@@ -82,13 +131,16 @@ def includes(found, expected):
     return found == expected
 
 
-@pytest.mark.parametrize("source", ["single", "raft", "snapshot"])
+@pytest.mark.parametrize("source", ["single", "raft", "snapshot", "encrypted"])
 def test_the_data_of_every_supported_version_is_read(recordings, source):
     assert recordings
     name = "raft" if source == "raft" else "single"
     for directory in recordings:
         server = Server(*FLAGS)
-        run("tar", "-xf", directory / f"{name}.tar.xz", "-C", server.data)
+        if source == "encrypted":
+            server.skiff("snapshot", "restore", directory / "encrypted.snapshot", passphrase_flag())
+        else:
+            run("tar", "-xf", directory / f"{name}.tar.xz", "-C", server.data)
         if source == "snapshot":
             for file in server.data.glob("state.db*"):
                 file.unlink()
@@ -106,6 +158,29 @@ def test_the_data_of_every_supported_version_is_read(recordings, source):
         server.skiff("upgrade", "finalize")
         server.api.create(manifest("ConfigMap", "later"))
         server.stop()
+
+
+@pytest.mark.full
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the cluster was recorded on amd64")
+@pytest.mark.parametrize("source", ["directory", "save", "export"])
+def test_the_local_cluster_of_every_supported_version_starts(recordings, source):
+    for directory in recordings:
+        user = LocalUser()
+        if source == "export":
+            user.skiff("clone", directory / "local.export", "kept")
+        else:
+            user.clusters.mkdir(parents=True)
+            run("tar", "-xf", directory / "local.tar.xz", "--xattrs-include=*", "-C", user.clusters)
+            for settings in user.clusters.rglob("cluster.yaml"):
+                text = settings.read_text()
+                settings.write_text(text.replace(re.search(r"^home: (.*)", text, re.M)[1], str(user.home)))
+            user.skiff("up kept")
+        if source == "save":
+            user.kubectl("delete secret kept")
+            user.skiff("reset kept --yes")
+        assert run_with_volumes(user, "cat /claim/file /image/file /secret/file") == "claim\nimage\nsecret"
+        user.kubectl("rollout status deployment/web")
+        user.skiff("down kept --yes")
 
 
 def test_the_example_of_a_format_change_applies():
