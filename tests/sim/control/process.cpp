@@ -85,11 +85,16 @@ int __wrap_remove(const char* path) { return fails(path) ? -1 : __real_remove(pa
 
 }  // namespace skiff::sim
 
-void* operator new(std::size_t size) {
+// AddressSanitizer's own nothrow form would not call the replaced one.
+void* operator new(std::size_t size, const std::nothrow_t&) noexcept {
   void* block = std::malloc(size);
-  if (block == nullptr) throw std::bad_alloc();
-  if (skiff::sim::freed_blocks != nullptr) skiff::sim::count_block(0, -1);
+  if (block != nullptr && skiff::sim::freed_blocks != nullptr) skiff::sim::count_block(0, -1);
   return block;
+}
+
+void* operator new(std::size_t size) {
+  if (void* block = operator new(size, std::nothrow)) return block;
+  throw std::bad_alloc();
 }
 
 void operator delete(void* block) noexcept {
