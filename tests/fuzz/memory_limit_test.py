@@ -21,7 +21,8 @@ def exceeds_limit(*inputs):
 
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull
-for step in "nmcar":
+# ThreadSanitizer does not call the allocation hook for aligned_alloc.
+for step in "nmcr" if os.environ.get("SKIFF_SANITIZER") == "thread" else "nmcar":
     assert exceeds_limit(step * 3 + "f"), f"{step}: the peak counts, even if it is freed afterwards"
     assert not exceeds_limit((step * 2 + "f") * 2), f"{step}: freed memory does not count"
 assert not exceeds_limit("mm", "mmf"), "what an earlier input has kept does not count"
