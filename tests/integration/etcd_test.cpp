@@ -208,9 +208,7 @@ TEST_CASE("requests leave a member that accepts connections but does not respond
 
 TEST_CASE("values up to etcd's limit") {
   EtcdFixture fixture;
-  EtcdOptions options = fixture.options();
-  options.request_timeout = 100s;  // under a sanitizer, 17 MB take seconds of CPU time
-  Server& a = fixture.add(options);
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
     co_await fixture.begin(a);
     std::string large(1'400'000, 'v');
@@ -231,7 +229,7 @@ TEST_CASE("values up to etcd's limit") {
     auto notified = co_await a.log->history(store::Range::prefix("/big"), 2, newest, 0);
     REQUIRE(notified.has_value());
     CHECK(notified->size() == 12);
-    Server& again = fixture.add(options);
+    Server& again = fixture.add();
     const auto loaded = co_await again.begin();
     if (!loaded) FAIL(loaded.error().message);
     CHECK(again.mirror.items.size() == 12);

@@ -51,17 +51,12 @@ Task<Result<void>> EtcdLog::replace(Recovered, std::vector<store::Record>) {
 
 Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Record)> each) {
   SKIFF_CO_CHECK(co_await claim_prefix());
-  Listing listing;
-  for (int tries = 0;; ++tries) {
-    const store::Range all;
-    auto read = co_await list(all, 0, 0);
-    if (read) {
-      listing = std::move(*read);
-      break;
-    }
-    // Compacted while its pages were read.
-    if (read.error().code != Code::expired || tries == 4) co_return read.error();
-  }
+  const store::Range all;
+  Result<Listing> read = co_await list(all, 0, 0);
+  // The revision may be compacted while its pages are read.
+  for (int retries = 0; retries < 4 && !read && read.error().code == Code::expired; ++retries)
+    read = co_await list(all, 0, 0);
+  SKIFF_CO_TRY(Listing listing, std::move(read));
   SKIFF_CO_CHECK(co_await refresh_compacted(listing.revision));
   SKIFF_CO_CHECK(codec_.use_data_keys(listing.records));
   remember_newest(listing.records);

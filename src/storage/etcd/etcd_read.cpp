@@ -45,7 +45,9 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
     const std::size_t wanted = limit == 0 ? 0 : limit - out.records.size();
     if (limit != 0) request.limit = std::min(page_size, static_cast<std::int64_t>(wanted));
     auto page = co_await gateway_.range(request);
-    if (!page && page.error().code == Code::too_large && request.limit > 1) {
+    // A large page can time out on a slow link. Reads of past state fail: a client waits for them.
+    const bool may_be_slow = !page && page.error().code == Code::unavailable && at == 0;
+    if (!page && (may_be_slow || page.error().code == Code::too_large) && request.limit > 1) {
       page_size = std::max<std::int64_t>(1, request.limit / 8);
       continue;
     }

@@ -195,7 +195,8 @@ Task<void> FakeEtcd::handle(http::Request request, http::Exchange& exchange) {
     fault = std::move(faults.front());
     faults.pop_front();
   }
-  if (down) fault = Fault{false, false, 200, "", {}};
+  if (down || number_of(std::as_const(body)["limit"]) > max_page_keys)
+    fault = Fault{false, false, 200, "", {}};
   if (request.path == "/v3/watch" && fault.responded) {
     co_await watch(std::move(body), exchange);
     co_return;

@@ -44,7 +44,8 @@ class FakeEtcd final : public http::Handler {
   std::deque<Fault> faults;          // of transactions
   std::map<std::string, int> asked;  // requests by path
   std::string cluster = "7";
-  bool down = false;  // every connection breaks
+  bool down = false;                       // every connection breaks
+  std::int64_t max_page_keys = INT64_MAX;  // a read with a higher limit gets no response
 
  private:
   struct Entry {

@@ -140,6 +140,20 @@ TEST_CASE("a write without a response reports that it may have been applied") {
   fixture.run(body);
 }
 
+TEST_CASE("the state is loaded in smaller pages if large ones do not arrive") {
+  Fixture fixture;
+  Server& a = fixture.add();
+  Server& b = fixture.add();
+  auto body = [&]() -> Task<void> {
+    co_await fixture.begin(&a);
+    fixture.write_as_other_server("/x/a", "v");
+    fixture.etcd.max_page_keys = 2;
+    co_await fixture.begin(&b);
+    CHECK(b.mirror.items.contains("/x/a"));
+  };
+  fixture.run(body);
+}
+
 TEST_CASE("transient etcd errors are retried and permanent ones are not") {
   Fixture fixture;
   Server& a = fixture.add();
