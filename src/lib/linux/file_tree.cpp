@@ -16,14 +16,14 @@
 namespace skiff::sys {
 namespace {
 
-// Returns the type, mode, device and blocks of an entry. It uses cached attributes, because the
-// entry may be the mount point of a file system that does not respond.
+// An entry may be the mount point of a file system that does not respond.
+constexpr int kCached = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+
+// Returns the type, mode, device and blocks of an entry.
 bool cached_status(int directory, const char* name, struct stat& out) {
   struct statx found {};
-  if (::statx(directory, name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC,
-              STATX_TYPE | STATX_MODE | STATX_BLOCKS, &found) != 0) {
+  if (::statx(directory, name, kCached, STATX_TYPE | STATX_MODE | STATX_BLOCKS, &found) != 0)
     return false;
-  }
   out.st_mode = found.stx_mode;
   out.st_dev = makedev(found.stx_dev_major, found.stx_dev_minor);
   out.st_blocks = static_cast<blkcnt_t>(found.stx_blocks);
@@ -129,15 +129,13 @@ class TreeWalk {
   int error_ = 0;
 };
 
-// Also true for a bind mount within one file system, which has the device number of its parent.
+}  // namespace
+
 bool is_mount_root(int directory, const char* name) {
-  constexpr int kFlags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
   struct statx status {};
-  return ::statx(directory, name, kFlags, 0, &status) == 0 &&
+  return ::statx(directory, name, kCached | AT_EMPTY_PATH, 0, &status) == 0 &&
          (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
-
-}  // namespace
 
 std::uint64_t file_usage(const std::string& path) {
   struct stat status {};
@@ -164,6 +162,8 @@ Result<void> remove_tree(const std::string& path) {
     if (::unlinkat(directory, name, flags) != 0 && errno != ENOENT && error == 0) error = errno;
   };
   const auto visit = [&](int directory, const char* name, const struct stat& status) {
+    // The directory may have become a mount point between its own visit and its opening.
+    if (directory != AT_FDCWD && is_mount_root(directory, "")) return false;
     if (!S_ISDIR(status.st_mode)) {
       remove(directory, name, 0);
       return false;

@@ -6,6 +6,7 @@
 
 #include <filesystem>
 
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/firewall.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/netlink.hpp"
@@ -111,8 +112,7 @@ Task<Result<void>> undo_kernel_changes(Env env, std::string data_dir,
   if (!outcome) co_return outcome;
   report->push_back("Removed all pods, and skiff's routes and firewall rules");
   ::umount2(state.c_str(), MNT_DETACH);
-  std::error_code ec;
-  fs::remove_all(state, ec);
+  (void)sys::remove_tree(state);
   co_return remove_cgroup_mounts();
 }
 

@@ -68,27 +68,30 @@ Result<void> copy_key(const fs::path& key, const fs::path& target) {
   return {};
 }
 
-// Makes `directory` show the entries of `data`, a path relative to it, as symbolic links. Entries
-// that are not links are mount points or their parents, and stay.
-Result<void> link_names(const fs::path& directory, const fs::path& data) {
+// Makes `path` show the entries of `data`, a path relative to it, as symbolic links. Entries that
+// are not links are mount points or their parents, and stay.
+Result<void> link_names(const fs::path& path, const fs::path& data) {
+  // A mount can cover `path` at any time, so all changes go through the checked descriptor.
+  const UniqueFd fd(::open(path.c_str(), O_PATH | O_CLOEXEC));
+  if (!fd) return errno_error(errno, "open " + path.string());
+  if (sys::is_mount_root(fd.get(), "")) return {};
+  const fs::path opened = fmt::format("/proc/self/fd/{}", fd.get());
   std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+  if (!fs::is_directory(opened, ec))
+    return copy_key(path.parent_path() / data.lexically_relative(".."), opened);
+  for (const auto& entry : fs::directory_iterator(opened, ec)) {
     const std::string name = entry.path().filename();
     if (data == "..data" && name.starts_with("..")) continue;
     if (entry.is_symlink(ec)) {
       if (!fs::exists(entry.path(), ec)) fs::remove(entry.path(), ec);
-    } else if (is_mounted(entry.path())) {
-      continue;  // another volume, through mount propagation
-    } else if (entry.is_directory(ec)) {
+    } else if (!is_mounted(entry.path())) {  // another volume, through mount propagation
       SKIFF_CHECK(link_names(entry.path(), ".." / data / name));
-    } else {
-      SKIFF_CHECK(copy_key(directory / data / name, entry.path()));
     }
   }
-  for (const auto& entry : fs::directory_iterator(directory / data, ec)) {
-    const fs::path link = directory / entry.path().filename();
-    fs::create_symlink(data / link.filename(), link, ec);
-    if (ec && ec != std::errc::file_exists) return errno_error(ec.value(), "link " + link.string());
+  for (const auto& entry : fs::directory_iterator(opened / data, ec)) {
+    const std::string name = entry.path().filename();
+    fs::create_symlink(data / name, opened / name, ec);
+    if (ec && ec != std::errc::file_exists) return errno_error(ec.value(), "link " + name);
   }
   return {};
 }
@@ -101,7 +104,7 @@ Result<void> make_real_entry(const fs::path& path, const fs::path& data, bool di
   const bool replace = fs::is_symlink(status);
   if (fs::exists(status) && !replace) return {};
   const fs::path created = replace ? path.parent_path() / "..mount_tmp" : path;
-  fs::remove_all(created, ec);
+  SKIFF_CHECK(sys::remove_tree(created));
   if (!directory) {
     SKIFF_CHECK(copy_key(path, created));
   } else if (::mkdir(created.c_str(), 0755) != 0 || ::chmod(created.c_str(), 0755) != 0) {
@@ -123,6 +126,7 @@ Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, 
   fs::path path = volume;
   fs::path data = "..data";
   for (const fs::path& name : relative) {
+    if (sys::is_mount_root(AT_FDCWD, path.c_str())) break;  // the entries are not the kubelet's
     path /= name;
     if (path == volume / "..data") continue;
     SKIFF_CHECK(make_real_entry(path, data / name, directory || path != volume / relative));
@@ -222,6 +226,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   const fs::path data = root / "..data";
   std::error_code ec;
   SKIFF_CHECK(make_directories(directory));
+  if (sys::is_mount_root(AT_FDCWD, root.c_str())) return check_nothing_mounted(directory);
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
   if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
 
@@ -236,12 +241,11 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
     const fs::path target = fs::path(new_data_dir) / path;
     fs::create_directories(target.parent_path(), ec);
     if (Result<void> written = write_in_place(target, file, fs_group); !written) {
-      fs::remove_all(new_data_dir, ec);  // or every retry would leave a directory behind
+      (void)sys::remove_tree(new_data_dir);  // or every retry would leave a directory behind
       return written;
     }
   }
-  const fs::path old =
-      fs::is_symlink(fs::symlink_status(data, ec)) ? fs::read_symlink(data, ec) : fs::path();
+  const fs::path old = fs::read_symlink(data, ec);
   const fs::path temporary = root / "..data_tmp";
   fs::remove(temporary, ec);
   fs::create_symlink(fs::path(new_data_dir).filename(), temporary, ec);

@@ -1,10 +1,16 @@
 // Atomic volumes and logs, on a real file system.
+#include <sched.h>
+#include <sys/mount.h>
+
 #include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
 #include <filesystem>
 #include <fstream>
+#include <thread>
 
 #include "pod/log_reader.hpp"
 #include "server/node_api.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "support/loop.hpp"
 #include "volumes/volumes.hpp"
 
@@ -210,6 +216,108 @@ TEST_CASE("log options are parsed") {
     INFO(wrong);
     CHECK_FALSE(ask(wrong).has_value());
   }
+}
+
+namespace {
+
+// Someone else's directory, to be mounted in a private mount namespace.
+struct ForeignFiles {
+  ForeignFiles() {
+    if (::unshare(CLONE_NEWNS) != 0) SKIP("needs root");
+    REQUIRE(::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0);
+    std::ofstream(file) << "foreign";
+    fs::create_symlink("missing", link);
+  }
+
+  bool bind(const fs::path& point) const {
+    const fs::path source = fs::is_regular_file(point) ? file : file.parent_path();
+    return ::mount(source.c_str(), point.c_str(), nullptr, MS_BIND, nullptr) == 0;
+  }
+
+  void check_kept() const {
+    CHECK(fs::file_size(file) == 7);
+    CHECK(fs::is_symlink(link));
+    CHECK(std::distance(fs::directory_iterator(top.path), {}) == 2);
+  }
+
+  Directory top;
+  fs::path file = fs::path(top.path) / "file";
+  fs::path link = fs::path(top.path) / "link";
+};
+
+}  // namespace
+
+TEST_CASE("an update of a volume does not enter a mount that appears meanwhile") {
+  const ForeignFiles foreign;
+  const Directory volume;
+  const fs::path root = volume.path;
+  const fs::path point = root / GENERATE("disk", "disk/file");
+  fs::create_directory(root / "disk");
+  std::ofstream(root / "disk/file") << "old";
+  std::atomic<int> rounds = 0;
+  std::jthread mounting([&](const std::stop_token& stop) {
+    for (; !stop.stop_requested(); ++rounds) {
+      if (!foreign.bind(point)) continue;
+      std::this_thread::sleep_for(100us);
+      ::umount2(point.c_str(), MNT_DETACH);
+    }
+  });
+  while (rounds < 200)
+    REQUIRE(write_atomically(root, {{"disk/file", {"1", 0644}}}, -1, WallTime()).has_value());
+  mounting = {};
+  foreign.check_kept();
+  REQUIRE(write_atomically(root, {{"disk/file", {"12", 0644}}}, -1, WallTime()).has_value());
+  CHECK(fs::file_size(root / "disk/file") == 2);
+}
+
+TEST_CASE("a volume that a mount covers is not written") {
+  const ForeignFiles foreign;
+  const Directory volume;
+  REQUIRE(foreign.bind(volume.path));
+  CHECK(!write_atomically(volume.path, {{"a", {"1", 0644}}}, -1, WallTime()));
+  ::umount2(volume.path.c_str(), MNT_DETACH);
+  foreign.check_kept();
+}
+
+TEST_CASE("nested mount points are not prepared in a mount") {
+  const ForeignFiles foreign;
+  const Directory volume;
+  const Directory image;
+  const fs::path point = fs::path(volume.path) / "disk";
+  fs::create_directory(point);
+  runtime::ContainerConfig container;
+  container.rootfs.lower_dirs = {image.path};
+  container.mounts.resize(2);
+  container.mounts[0].host_path = volume.path;
+  container.mounts[0].container_path = "/v";
+  container.mounts[1].host_path = image.path;
+  container.mounts[1].container_path = "/v/disk/added";
+  REQUIRE(foreign.bind(point));
+  CHECK(prepare_nested_mounts({volume.path}, container).has_value());
+  ::umount2(point.c_str(), MNT_DETACH);
+  foreign.check_kept();
+}
+
+TEST_CASE("a removal does not enter a mount that appears meanwhile") {
+  const ForeignFiles foreign;
+  bool mounted = false;
+  for (int round = 0; round < 100 && !mounted; ++round) {  // the removal may win the race
+    const Directory tree;
+    for (int i = 0; i < 500; ++i) fs::create_directory(fs::path(tree.path) / std::to_string(i));
+    // They are all inspected first, and then removed in reverse order.
+    const std::vector<fs::path> entries(fs::directory_iterator(tree.path), {});
+    std::jthread mounting([&](const std::stop_token& stop) {
+      while (fs::exists(entries.back()) && !stop.stop_requested())
+        std::this_thread::sleep_for(10us);
+      mounted = foreign.bind(entries.front());
+    });
+    const bool removed = sys::remove_tree(tree.path).has_value();
+    mounting = {};
+    ::umount2(entries.front().c_str(), MNT_DETACH);
+    CHECK(removed == !mounted);
+  }
+  CHECK(mounted);
+  foreign.check_kept();
 }
 
 }  // namespace files_test
