@@ -68,9 +68,7 @@ struct PolicyFixture : lab::Node {
                     "{{nodeName: node, containers: [{{ports: [{{name: http, containerPort: 80}}]}}]"
                     "}}, status: {{phase: Running, podIP: {2}}}}}",
                     ns, name, pod.address));
-    const auto safe = world.run(policies.protect(object, {*IpAddress::parse(pod.address)}));
-    INFO((safe ? "" : safe.error().message));
-    REQUIRE(safe.has_value());
+    protect(object, pod.address);
     pod.http = std::make_unique<lab::Server>(pod.space, name, std::uint16_t{80});
     pod.other = std::make_unique<lab::Server>(pod.space, name, std::uint16_t{81});
     pods.push_back(std::move(pod));
@@ -91,8 +89,17 @@ struct PolicyFixture : lab::Node {
     world.io.poll();  // watch events reach the informers
     // Returns once all changes are in the kernel.
     const auto unchanged = api.find(client::resources::kPods.at("blue", "d"));
-    REQUIRE(
-        world.run(policies.protect(unchanged, {*IpAddress::parse(pod("d").address)})).has_value());
+    protect(unchanged, pod("d").address);
+  }
+  // Waits again after a timeout, as the kubelet does: a large policy is slow under a sanitizer.
+  // The message of any other failure has a cause appended.
+  void protect(const client::ObjectPtr& object, const std::string& address) {
+    for (int waits = 0; waits < 12; ++waits) {
+      const auto safe = world.run(policies.protect(object, {*IpAddress::parse(address)}));
+      if (safe) return;
+      REQUIRE(safe.error().message == "failed to enforce network policies");
+    }
+    FAIL("the policies did not reach the kernel");
   }
 
   const Pod& pod(std::string_view name) const {
