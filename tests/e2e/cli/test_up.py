@@ -11,7 +11,7 @@ import pytest
 
 import images
 from api import is_ready
-from common import KUBERNETES, ROOT, SANITIZER, run, sh, text_of, wait_for
+from common import GREEN, KUBERNETES, ROOT, SANITIZER, run, sh, text_of, wait_for
 from local_clusters import THEIRS, LocalUser, fetch
 from manifests import busybox_pod, manifest, service
 from node_state import count_groups, state_dir
@@ -352,7 +352,7 @@ def test_a_rootless_cluster_works_and_leaves_nothing():
     api = user.api("mine")
     api.create(WEB)
     check_web_answers(user, "mine")
-    wait_for("a green status", lambda: "Nothing needs attention" in user.skiff("status mine").stdout, 120)
+    wait_for("a green status", lambda: GREEN.search(user.skiff("status mine").stdout), 120)
     check_opaque_directories(user, api)
     check_nodes_report_their_own_usage(user, api)
     check_down_leaves_nothing(user)

@@ -8,7 +8,7 @@ import pytest
 
 from clusters import MAPS, NO_NODE, Cluster, create_eventually, http_status, local_status, move_out_as_advised, named
 from clusters import status_of, store_revision, wait_for_endpoints, wait_for_status
-from common import SKIFF, run, wait_for
+from common import GREEN, SKIFF, run, wait_for
 from paging import create_large_secret, wait_until_paged_out
 
 
@@ -31,7 +31,7 @@ def test_full_disk_is_reported_by_every_server():
     wait_for("/readyz to fail", lambda: http_status(c, "/readyz") == 500)
     assert http_status(c, "/livez") == 200
     for server in a, c:
-        assert "Nothing needs attention" not in wait_for_status(server, "! server c is unhealthy: .*the disk is full")
+        assert not GREEN.search(wait_for_status(server, "! server c is unhealthy: .*the disk is full"))
     (c.data / "filler").unlink()
     c.wait_until_ready()
     wait_for("the end of the warning", lambda: "unhealthy" not in a.skiff("status").stdout)

@@ -12,14 +12,13 @@ import pytest
 import node_state
 from api import Api, condition
 from clusters import Cluster, join_at, wait_for_kubelet, wait_for_status
-from common import SKIFF, run, text_of, wait_for
+from common import GREEN, SKIFF, run, text_of, wait_for
 from kubeconfig_agent import kubeconfig
 from machines import Machine
 from manifests import binding, manifest
 from networks import DUAL_STACK
 from nodes import Agent
 
-GREEN = "Nothing needs attention"
 PODS = "10.42.0.0/16"
 INGRESS = """
 apiVersion: networking.k8s.io/v1
@@ -189,7 +188,7 @@ def test_fault_is_reported_until_it_is_repaired(cluster, server, broken, warning
     def reported():
         """A loaded machine can fail other probes too within the short timeout, which may change the wording."""
         output = server.skiff("status", "--probe-timeout", "1s").stdout
-        assert GREEN not in output
+        assert not GREEN.search(output)
         return re.search("^! .*node b " + re.escape(warning), output, re.M)
 
     with broken(*cluster):
@@ -215,7 +214,7 @@ def test_probes_leave_nothing_behind(cluster):
 def test_probes_need_authorization(cluster):
     def admits_what_it_could_not_test():
         output = run(*a.prefix, SKIFF, "status", "--kubeconfig", config, ok=False).stdout
-        assert GREEN not in output
+        assert not GREEN.search(output)
         return "? node b was not tested" in output and "! node b" not in output
 
     a, b = cluster
@@ -291,7 +290,7 @@ def test_agent_behind_nat_is_no_alarm(cluster, server):
     cluster.join(cluster.add(Agent, "c", behind_nat=True))
     assert "Note: node c is behind NAT" in wait_for_status(server, GREEN)
     own = cluster["c"].skiff("status").stdout
-    assert GREEN not in own and "run skiff status on a server" in own
+    assert not GREEN.search(own) and "run skiff status on a server" in own
 
 
 def test_check_starts_a_container_and_removes_it(server):

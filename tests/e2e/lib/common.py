@@ -21,6 +21,9 @@ IN_VM = "SKIFF_E2E_VM" in os.environ
 USER_NAMESPACES = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 3)
 # Seconds. Only a failing test waits this long, so it allows for a slow and busy machine.
 TIMEOUT = 90
+# The output of `skiff status` for a healthy cluster. The warning about the event loop measures wall-clock time, so a busy or
+# emulated machine causes it. It is accepted if nothing else is reported.
+GREEN = re.compile(r"Nothing needs attention|Warnings:\n! server \S+ blocked its event loop .*\n .*\n(Note: .*\n)*\n")
 
 
 class NotFound(AssertionError):

@@ -7,7 +7,7 @@ import subprocess
 
 import debian
 import sandbox
-from common import run, wait_for
+from common import GREEN, run, wait_for
 from images import docker_archive
 from private_host import PrivateHost, complete_cgroup_mounts
 
@@ -72,7 +72,7 @@ class CriRuntime:
 
 
 def is_healthy(server):
-    return "Nothing needs attention" in server.skiff("status", ok=False).stdout
+    return GREEN.search(server.skiff("status", ok=False).stdout)
 
 
 def reaches(api, pod, service):

@@ -15,7 +15,7 @@ import clusters
 import images
 import sandbox
 import vm
-from common import ROOT, SKIFF, metric_value, sh, wait_for
+from common import GREEN, ROOT, SKIFF, metric_value, sh, wait_for
 from images import entry, layer
 from manifests import busybox_pod, manifest
 
@@ -217,7 +217,7 @@ def services_dns_ingress_and_policies_work():
 
 
 def nothing_needs_attention():
-    machine.until("skiff status | grep 'Nothing needs attention'")
+    wait_for("a green status", lambda: GREEN.search(machine.run("skiff status", ok=False) or ""), 300, 2)
 
 
 def a_crash_is_reported_and_pods_keep_running():

@@ -15,7 +15,7 @@ import time
 import releases
 import sandbox
 import vm
-from common import ROOT, SKIFF, text_of
+from common import GREEN, ROOT, SKIFF, text_of
 from images import docker_archive
 from manifests import busybox_pod
 
@@ -403,9 +403,9 @@ def a_hardened_installation_runs_pods():
     machine.run("export KUBECONFIG=; skiff kubectl get nodes -l from=flags -o wide | grep 'box  *Ready.*192.0.2.2'")
     machine.run(f"KUBECONFIG= skiff image import {machine.home}/box.tar")
     machine.run("mv /etc/resolv.conf /etc/resolv.off")  # no nameserver answers behind the dummy uplink
-    machine.run(
-        "KUBECONFIG= skiff encryption status | grep secrets; KUBECONFIG= skiff status | tee /dev/stderr | grep 'Nothing needs attention'"
-    )
+    machine.run("KUBECONFIG= skiff encryption status | grep secrets")
+    status = machine.run("KUBECONFIG= skiff status")
+    assert GREEN.search(status), status
     machine.run("mv /etc/resolv.off /etc/resolv.conf")
     machine.environment = "export KUBECONFIG=/etc/skiff.kubeconfig\n"
     create(json.dumps(busybox_pod("plain", "exec sleep 9999", container={"image": "local/box:1"})))

@@ -11,7 +11,7 @@ import debian
 import node_state
 import sandbox
 from api import ALL, is_ready
-from common import SKIFF, run, sh, text_of, wait_equal, wait_for
+from common import GREEN, SKIFF, run, sh, text_of, wait_equal, wait_for
 from ingress_fixtures import create_with_warnings, ingress, status
 from manifests import demo_pod, manifest, service
 from nodes import Server
@@ -187,12 +187,12 @@ def test_a_failure_is_reported_and_leaks_no_address(api, home):
 @pytest.mark.full
 def test_status_tests_the_plugins_network_if_it_can(server, api, home):
     (home / "look-up").touch()  # as Calico does
-    wait_for("a green status", lambda: "Nothing needs attention" in server.skiff("status").stdout)
+    wait_for("a green status", lambda: GREEN.search(server.skiff("status").stdout))
     (home / "look-up").unlink()
     (home / "refuse-ADD").touch()
     output = server.skiff("status").stdout
     (home / "refuse-ADD").unlink()
-    assert "Nothing needs attention" not in output and "its CNI plugin refused a test pod" in output
+    assert not GREEN.search(output) and "its CNI plugin refused a test pod" in output
     assert addresses(api) == leases(home)
 
 
@@ -214,7 +214,7 @@ def test_status_is_undecided_if_the_plugin_isolates_test_pods(server, api):
         run("nft", f"table ip plugin {{ chain in {{ type filter hook prerouting priority -300; {packets} drop; }}; }}")
         output = server.skiff("status", "--probe-timeout=1s", ok=False).stdout
         sh("nft delete table ip plugin")
-        assert "Nothing needs attention" not in output
+        assert not GREEN.search(output)
         return output
 
     output = status_without("ip saddr 10.42.200.0/24")

@@ -9,7 +9,7 @@ import pytest
 
 import debian
 from clusters import wait_for_status
-from common import sh, wait_equal, wait_for
+from common import GREEN, sh, wait_equal, wait_for
 from ingress_fixtures import create_with_warnings
 from manifests import BUSYBOX, manifest, network_policy, service
 from networks import CLUSTER_DNS, DUAL_STACK, EXTERNAL, NODE, Network, add_uplink, dns_query, exchange, family_of
@@ -145,7 +145,7 @@ def test_a_silent_first_nameserver_is_passed_over(pod, host, external, resolv_co
 @pytest.mark.isolated
 def test_status_follows_a_pods_way_out(server, host, external, resolv_conf):
     def breaks(space, hook, rule, warning):
-        wait_for("a green status", lambda: "Nothing needs attention" in server.skiff("status").stdout)
+        wait_for("a green status", lambda: GREEN.search(server.skiff("status").stdout))
         space.nft(f"table ip fault {{ chain fault {{ type filter hook {hook} priority 0; {rule}; }}; }}")
         wait_for(warning, lambda: warning in server.skiff("status", "--probe-timeout", "2s").stdout)
         space.sh("nft delete table ip fault")

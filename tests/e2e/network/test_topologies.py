@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from common import sh, wait_equal, wait_for
+from common import GREEN, sh, wait_equal, wait_for
 from manifests import PORT, demo_pod, service
 from networks import BRIDGE_MAC, Network, connects, mtu_of, override_file, transfers
 from nodes import Agent, Server
@@ -120,7 +120,7 @@ def test_a_vpn_that_starts_after_the_agent_and_later_loses_its_routes(a, b, vpn_
     b.network.sh("ip rule add lookup 52")
     wait_equal(lambda: b.log().count("node joined the cluster"), 3)
     wait_equal(lambda: addresses(a, b), {"InternalIP": "10.8.0.2"})
-    wait_for("a green status", lambda: "Nothing needs attention" in a.skiff("status").stdout, pause=1)
+    wait_for("a green status", lambda: GREEN.search(a.skiff("status").stdout), pause=1)
 
     known = len(b.log())
     b.network.sh("ip rule del lookup 52")
