@@ -61,7 +61,11 @@ bool parse(int argc, char** argv, Flags& flags) {
 // `shared` is memory that the child process can write. Returns nothing if the run failed.
 std::optional<RunResult> run_in_child(const RunOptions& options, const std::string& identity,
                                       RunResult* shared) {
+#if defined(__SANITIZE_ADDRESS__)
+  constexpr rlim_t kMaxCpuSeconds = 1200;
+#else
   constexpr rlim_t kMaxCpuSeconds = 120;
+#endif
   fs::copy(identity, options.directory, fs::copy_options::recursive);
   std::fflush(stdout);
   const pid_t child = ::fork();
