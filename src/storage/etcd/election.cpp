@@ -100,16 +100,14 @@ Task<Result<void>> EtcdElection::campaign() {
 Task<Result<Duration>> EtcdElection::grant_lease() {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options_.lease).count();
   std::string body = fmt::format("{{\"TTL\":\"{}\"}}", seconds);
-  auto response = co_await gateway_.call("/v3/lease/grant", std::move(body));
-  if (!response) co_return response.error();
-  const auto id = parse_int(*response, "ID");
-  const auto granted_ttl = parse_int(*response, "TTL");
+  SKIFF_CO_TRY(const auto response, co_await gateway_.call("/v3/lease/grant", std::move(body)));
+  const auto id = parse_int(response, "ID");
+  const auto granted_ttl = parse_int(response, "TTL");
   if (!id || !granted_ttl || *id == 0 || *granted_ttl <= 0 || *granted_ttl > 1'000'000) {
     co_return invalid("etcd's response is malformed: no lease");
   }
   body = put_body(keys_.servers + candidate_, metadata_, *id);
-  response = co_await gateway_.call("/v3/kv/put", std::move(body));
-  if (!response) co_return response.error();
+  SKIFF_CO_CHECK(co_await gateway_.call("/v3/kv/put", std::move(body)));
   candidate_lease_ = *id;
   co_return Duration(std::chrono::seconds(*granted_ttl));
 }
@@ -133,14 +131,14 @@ Task<Result<bool>> EtcdElection::try_acquire() {
   }
   TxnRequest txn(keys_.leader, 0);
   txn.put(keys_.leader, candidate_, candidate_lease_).else_range({keys_.leader});
-  bool repeated = false;
-  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &repeated);
+  Delivery delivery{.at_most_once = true};
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &delivery);
   const auto read = response ? parse_txn_response(*response) : response.error();
-  if (!read || (repeated && !read->succeeded)) {
+  if (!read) {
     // An attempt without a response may have created the key. Renewing its lease would leave the
     // cluster without a leader.
     abandoned_lease_ = std::exchange(candidate_lease_, 0);
-    co_return read ? unavailable("the outcome of the election is not known") : read.error();
+    co_return read.error();
   }
   observed_revision_ = read->revision;
   bool won = read->succeeded;

@@ -121,11 +121,10 @@ void EtcdLog::fail_waiting(const Error& error) {
 
 Task<Result<EtcdLog::KeyState>> EtcdLog::read_key(std::string key, bool with_value) {
   const std::string name = codec_.keys.object(key);
-  const auto response = co_await gateway_.range(RangeRequest{name, "", 0, 1, !with_value});
-  if (!response) co_return response.error();
+  SKIFF_CO_TRY(auto found, co_await gateway_.range(RangeRequest{name, "", 0, 1, !with_value}));
   KeyState known;
-  if (response->kvs.empty()) co_return known;
-  const KeyValue& kv = response->kvs[0];
+  if (found.kvs.empty()) co_return known;
+  const KeyValue& kv = found.kvs[0];
   known.created = kv.created;
   known.modified = kv.modified;
   if (!with_value) co_return known;
@@ -239,12 +238,13 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known,
     const std::string key = codec_.keys.object(store::kDataKeysKey);
     txn.require(key, "", data_keys).else_range({key, "", 0, 1, true});
   }
-  bool maybe_applied = false;
-  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_applied);
+  // A revision never recurs, but absence does: a repeated create could restore a deleted object.
+  Delivery delivery{.at_most_once = known.modified == 0};
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &delivery);
   if (!response) {
     if (is_no_space(response.error())) set_full(true);
     Error error = annotate(response.error(), quoted(op));
-    if (maybe_applied) error.message += " (it is not known whether the write was applied)";
+    if (delivery.maybe_applied) error.message += " (it is not known whether the write was applied)";
     co_return error;
   }
   const auto read = parse_txn_response(*response);
@@ -255,7 +255,7 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known,
     out.revision = read->revision;
     co_return out;
   }
-  if (maybe_applied) {
+  if (delivery.maybe_applied) {
     SKIFF_CO_TRY(out.revision, co_await find_own_write(op.key, erase, envelope.write_id));
     co_return out;
   }

@@ -175,10 +175,7 @@ Task<void> Gateway::wait_for_failover(std::size_t endpoint) {
 }
 
 // A member that has lost power or its peers does not refuse a request, but never answers it.
-Task<Result<http::ClientResponse>> Gateway::send(std::string path, std::string body,
-                                                 Duration limit) {
-  http::ClientRequest request = request_to(current_endpoint_, path, std::move(body));
-  request.timeout = limit;
+Task<Result<http::ClientResponse>> Gateway::send(http::ClientRequest request) {
   auto sending = client_.request(std::move(request));
   if (options_.endpoints.size() == 1) co_return co_await std::move(sending);
   auto response = co_await race_for(std::move(sending), wait_for_failover(current_endpoint_));
@@ -253,7 +250,10 @@ Task<Gateway::Attempt> Gateway::authenticate_and_send(std::string path, std::str
       co_return out;
     }
   }
-  auto response = co_await send(std::move(path), std::move(body), limit);
+  http::ClientRequest request = request_to(current_endpoint_, path, std::move(body));
+  request.timeout = limit;
+  request.sent = &out.sent;
+  auto response = co_await send(std::move(request));
   if (!response) {
     out.rejection = unreachable(response.error());
     out.transport_failed = out.rejection.transient;
@@ -274,7 +274,7 @@ Task<Gateway::Attempt> Gateway::authenticate_and_send(std::string path, std::str
 }
 
 Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string path,
-                                                    std::string body, bool* maybe_applied) {
+                                                    std::string body, Delivery* delivery) {
   const TimePoint deadline = env_.clock->now() + limit;
   Backoff backoff(kInitialDelay, kMaxRetryBackoff);
   std::size_t transport_failures = 0;  // attempts without a response from etcd
@@ -291,17 +291,17 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
       token_.clear();
       continue;
     }
-    if (maybe_applied != nullptr && (result.transport_failed || result.rejection.transient))
-      *maybe_applied = true;
-    if (!result.rejection.transient || env_.clock->now() >= deadline) co_return error;
+    if (!result.rejection.transient) co_return error;
+    if (delivery != nullptr && result.sent) delivery->maybe_applied = true;
+    if (env_.clock->now() >= deadline) co_return error;
     if (current_endpoint_ == used_endpoint) next_endpoint();
     if (result.transport_failed) {
       // Every pooled connection may be dead, so try each endpoint again on a new connection.
       client_.close_idle();
       if (++transport_failures > options_.endpoints.size()) co_return error;
-      continue;
     }
-    co_await env_.clock->sleep_for(backoff.next());
+    if (delivery != nullptr && delivery->at_most_once && result.sent) co_return error;
+    if (!result.transport_failed) co_await env_.clock->sleep_for(backoff.next());
   }
 }
 
@@ -332,8 +332,7 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
 
 Task<Result<RangeResponse>> Gateway::range_with_timeout(Duration limit, RangeRequest request) {
   auto response = co_await call_with_timeout(limit, "/v3/kv/range", to_body(request), nullptr);
-  if (!response) co_return response.error();
-  co_return parse_range_response(*response);
+  co_return response ? parse_range_response(*response) : response.error();
 }
 
 }  // namespace skiff::etcd

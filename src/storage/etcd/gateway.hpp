@@ -57,16 +57,19 @@ class GatewayMetrics {
   std::map<std::string, RequestMetrics, std::less<>> kinds_;
 };
 
+struct Delivery {
+  bool at_most_once = false;   // set by the caller if the request is not idempotent
+  bool maybe_applied = false;  // set by the gateway: an attempt was sent, with an unknown outcome
+};
+
 class Gateway {
  public:
   Gateway(Env env, const EtcdOptions& options);
 
   // POSTs `body` to `path` ("/v3/kv/txn"), with endpoint failover and retries of transient errors
-  // within the request timeout. `body` must be safe to repeat. `maybe_applied` reports whether an
-  // earlier attempt may have been applied.
-  Task<Result<api::Value>> call(std::string path, std::string body, bool* maybe_applied = nullptr) {
-    return call_with_timeout(options_.request_timeout, std::move(path), std::move(body),
-                             maybe_applied);
+  // within the request timeout. Without `delivery`, the request must be idempotent.
+  Task<Result<api::Value>> call(std::string path, std::string body, Delivery* delivery = nullptr) {
+    return call_with_timeout(options_.request_timeout, std::move(path), std::move(body), delivery);
   }
   // Opens a streamed response on the current endpoint, without retries.
   Task<Result<std::unique_ptr<LineReader>>> open(std::string path, std::string body);
@@ -90,13 +93,14 @@ class Gateway {
     std::optional<api::Value> response;
     RpcError rejection;
     bool transport_failed = false;  // no response from etcd was received
+    bool sent = false;
   };
   Task<Result<api::Value>> call_with_timeout(Duration limit, std::string path, std::string body,
-                                             bool* maybe_applied);
+                                             Delivery* delivery);
   Task<Result<RangeResponse>> range_with_timeout(Duration limit, RangeRequest request);
   Task<Attempt> attempt(std::string path, std::string body, Duration limit);
   Task<Attempt> authenticate_and_send(std::string path, std::string body, Duration limit);
-  Task<Result<http::ClientResponse>> send(std::string path, std::string body, Duration limit);
+  Task<Result<http::ClientResponse>> send(http::ClientRequest request);
   Task<void> wait_for_failover(std::size_t endpoint);
   Task<void> fail_over_if_unhealthy(std::size_t endpoint);
   Task<bool> serves_reads(std::size_t endpoint);

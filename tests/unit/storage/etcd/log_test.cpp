@@ -72,11 +72,8 @@ TEST_CASE("a write with a lost response is recognized by its write ID") {
     store::Revision last = 0;
     for (const bool applied : cases) {
       const std::string key = applied ? "/x/done" : "/x/undone";
-      const int before = fixture.etcd.asked["/v3/kv/txn"];
-      fixture.lose(applied);
       const auto created = co_await a.write(put(key, "v", 0));
       REQUIRE(created.has_value());
-      CHECK(fixture.etcd.asked["/v3/kv/txn"] == before + 2);
       co_await a.mirror.reach(*created);
       CHECK(a.mirror.items[key]->modified == *created);
       fixture.lose(applied);
@@ -96,6 +93,30 @@ TEST_CASE("a write with a lost response is recognized by its write ID") {
     co_await a.mirror.reach(last);
     CHECK(a.mirror.delivered.size() == 8);
     CHECK(a.mirror.items.empty());
+  };
+  fixture.run(body);
+}
+
+TEST_CASE("a create with an unknown outcome does not restore a key that was deleted since") {
+  Fixture fixture;
+  Server& a = fixture.add();
+  const std::string name = Codec("/skiff", nullptr).keys.object("/x/a");
+  store::Op create = put("/x/a", "v", 0);
+  FakeEtcd::Fault fault;
+  fault.before_response = [&] { fixture.etcd.erase(name); };
+  SECTION("the response is lost") {}
+  SECTION("the write has no precondition") { create.expect.reset(); }
+  SECTION("etcd reports a timeout") {
+    fault.responded = true;
+    fault.status = 503;
+    fault.body = R"({"error":"etcdserver: request timed out","code":14})";
+  }
+  auto body = [&]() -> Task<void> {
+    co_await fixture.begin(&a);
+    fixture.etcd.faults.push_back(fault);
+    const auto created = co_await a.write(create);
+    CHECK(fixture.etcd.value(name).empty());
+    CHECK((!created && created.error().code == Code::unavailable));
   };
   fixture.run(body);
 }
@@ -159,10 +180,11 @@ TEST_CASE("transient etcd errors are retried and permanent ones are not") {
   Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
     co_await fixture.begin(&a);
+    const auto created = co_await a.write(put("/x/a", "v", 0));
     fixture.reject(503, R"({"error":"etcdserver: no leader","code":14})");
     fixture.reject(503, R"({"error":"etcdserver: request timed out","code":14})");
-    const auto created = co_await a.write(put("/x/a", "v", 0));
-    CHECK(created.has_value());
+    const auto updated = co_await a.write(put("/x/a", "w", created.value()));
+    CHECK(updated.has_value());
     metrics::Registry& metrics = fixture.loop.metrics;
     const auto failures = [&] {
       return metrics.counter("skiff_etcd_failures_total", "", {"request"}, {"txn"}).value();
@@ -341,7 +363,7 @@ TEST_CASE("a candidate gives up its lease if it does not learn whether it has wo
     fixture.lose(true);
     TaskGroup group(fixture.loop.env.executor);
     group.spawn("candidate", campaign());
-    while (fixture.etcd.asked["/v3/kv/txn"] < 3) co_await fixture.loop.clock.sleep_for(5ms);
+    while (fixture.etcd.asked["/v3/kv/txn"] < 2) co_await fixture.loop.clock.sleep_for(5ms);
     CHECK(fixture.etcd.asked["/v3/lease/revoke"] == 1);
     CHECK(fixture.etcd.asked["/v3/lease/grant"] == 2);
     group.cancel();
