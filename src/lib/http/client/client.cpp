@@ -16,10 +16,10 @@ namespace {
 // Internal header with the length of a streamed body. Its name is invalid on the wire.
 constexpr std::string_view kBodyFollows = ":body-follows";
 
-// May be sent again when a pooled connection turns out to be dead (RFC 9110 section 9.2.2).
-bool idempotent(Method method) noexcept {
-  return method != Method::post && method != Method::patch && method != Method::connect &&
-         method != Method::other;
+// May be sent again when a pooled connection turns out to be dead. As in Go, not PUT or DELETE,
+// which would undo what another client has written since the first attempt.
+bool is_safe(Method method) noexcept {
+  return method == Method::get || method == Method::head || method == Method::options;
 }
 
 bool expects_body(Method method) noexcept {
@@ -281,11 +281,9 @@ Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool
   }
   std::unique_ptr<Stream> stream = request->body_follows ? nullptr : pool->take(request->origin);
   for (;;) {
-    const bool may_retry = stream != nullptr && idempotent(request->method);
+    const bool may_retry = stream != nullptr && is_safe(request->method);
     if (!stream) {
-      auto connected = co_await connect(pool, request->url, request->proxy);
-      if (!connected) co_return connected.error();
-      stream = std::move(*connected);
+      SKIFF_CO_TRY(stream, co_await connect(pool, request->url, request->proxy));
     }
     if (request->sent != nullptr) *request->sent = true;
     auto response = std::make_unique<ResponseReader>(
@@ -305,11 +303,9 @@ Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool
 
 Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Prepared* request,
                                               std::size_t max_body) {
-  auto reply = co_await perform(std::move(pool), request);
-  if (!reply) co_return reply.error();
-  auto body = co_await (*reply)->read_all(max_body);
-  if (!body) co_return body.error();
-  co_return ClientResponse{(*reply)->status(), (*reply)->headers(), std::move(*body)};
+  SKIFF_CO_TRY(const auto reply, co_await perform(std::move(pool), request));
+  SKIFF_CO_TRY(auto body, co_await reply->read_all(max_body));
+  co_return ClientResponse{reply->status(), reply->headers(), std::move(body)};
 }
 
 template <class T>
@@ -347,9 +343,8 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
 Task<Result<std::unique_ptr<RequestStream>>> begin_request(Client* client, ClientRequest request,
                                                            std::optional<std::uint64_t> length) {
   request.headers.set(kBodyFollows, length ? fmt::to_string(*length) : "");
-  auto begun = co_await client->stream(std::move(request));
-  if (!begun) co_return begun.error();
-  co_return std::unique_ptr<RequestStream>(static_cast<RequestStream*>(begun->release()));
+  SKIFF_CO_TRY(auto begun, co_await client->stream(std::move(request)));
+  co_return std::unique_ptr<RequestStream>(static_cast<RequestStream*>(begun.release()));
 }
 
 }  // namespace skiff::http

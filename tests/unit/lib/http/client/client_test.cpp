@@ -91,6 +91,34 @@ TEST_CASE("an idle connection that the server closed is replaced") {
   loop.run(body());
 }
 
+TEST_CASE("only a read is sent again if a reused connection breaks before the response") {
+  Loop loop;
+  asio::ip::tcp::acceptor acceptor(loop.io, {asio::ip::address_v4::loopback(), 0});
+  // Answers the first request of each connection, and closes it at the second.
+  auto serve = [&]() -> Task<void> {
+    const std::string response = "HTTP/1.1 204 No Content\r\n\r\n";
+    for (std::string input(4096, '\0');;) {
+      asio::ip::tcp::socket socket = co_await acceptor.async_accept(asio::use_awaitable);
+      co_await socket.async_read_some(asio::buffer(input), asio::use_awaitable);
+      socket.send(asio::buffer(response));
+      co_await socket.async_read_some(asio::buffer(input), asio::use_awaitable);
+    }
+  };
+  Client client(loop.env);
+  const std::vector methods{Method::put, Method::delete_, Method::post, Method::get};
+  auto requests = [&]() -> Task<void> {
+    for (const Method method : methods) {
+      ClientRequest request = get(url_of(acceptor.local_endpoint(), "/", false));
+      const auto first = co_await client.request(request);
+      REQUIRE(first.has_value());
+      request.method = method;
+      const auto second = co_await client.request(request);
+      CHECK(second.has_value() == (method == Method::get));
+    }
+  };
+  loop.run(race(serve(), requests()));
+}
+
 TEST_CASE("cancelling a task cancels its request") {
   Loop loop;
   TestHandler handler(loop.env);
