@@ -133,8 +133,12 @@ class TreeWalk {
 
 bool is_mount_root(int directory, const char* name) {
   struct statx status {};
-  return ::statx(directory, name, kCached | AT_EMPTY_PATH, 0, &status) == 0 &&
-         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  if (::statx(directory, name, kCached | AT_EMPTY_PATH, STATX_TYPE, &status) != 0) return false;
+  if ((status.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0 || !S_ISDIR(status.stx_mode))
+    return (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  // Before Linux 5.8. Renaming "." always fails, with EXDEV if the two are in different mounts.
+  const std::string self = *name == '\0' ? "." : std::string(name) + "/.", parent = self + "/../.";
+  return ::renameat(directory, self.c_str(), directory, parent.c_str()) != 0 && errno == EXDEV;
 }
 
 std::uint64_t file_usage(const std::string& path) {

@@ -22,7 +22,7 @@ TreeUsage tree_usage(const std::string& path);
 // The allocated bytes of one file; 0 if it does not exist.
 std::uint64_t file_usage(const std::string& path);
 
-// Includes bind mounts. An empty `name` means the descriptor itself. False before Linux 5.8.
+// Includes bind mounts, those of files since Linux 5.8. An empty `name` means the descriptor.
 bool is_mount_root(int directory, const char* name);
 
 // Removes `path` and everything below it. Succeeds if it does not exist. It never enters a mount

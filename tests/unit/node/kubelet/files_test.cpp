@@ -1,6 +1,9 @@
 // Atomic volumes and logs, on a real file system.
 #include <sched.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <catch2/catch_test_macros.hpp>
 #include <catch2/generators/catch_generators.hpp>
@@ -218,6 +221,16 @@ TEST_CASE("log options are parsed") {
   }
 }
 
+std::atomic<bool> before_linux_5_8 = false;
+
+// Replaces the C library's function, to hide the attribute that older kernels lack.
+extern "C" int statx(int directory, const char* name, int flags, unsigned mask,
+                     struct statx* out) noexcept {
+  if (::syscall(SYS_statx, directory, name, flags, mask, out) != 0) return -1;
+  if (before_linux_5_8) out->stx_attributes = out->stx_attributes_mask = 0;
+  return 0;
+}
+
 namespace {
 
 // Someone else's directory, to be mounted in a private mount namespace.
@@ -227,7 +240,9 @@ struct ForeignFiles {
     REQUIRE(::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0);
     std::ofstream(file) << "foreign";
     fs::create_symlink("missing", link);
+    before_linux_5_8 = GENERATE(false, true);
   }
+  ~ForeignFiles() { before_linux_5_8 = false; }
 
   bool bind(const fs::path& point) const {
     const fs::path source = fs::is_regular_file(point) ? file : file.parent_path();
@@ -252,6 +267,7 @@ TEST_CASE("an update of a volume does not enter a mount that appears meanwhile")
   const Directory volume;
   const fs::path root = volume.path;
   const fs::path point = root / GENERATE("disk", "disk/file");
+  if (before_linux_5_8 && point.filename() == "file") return;  // see known-issues.md
   fs::create_directory(root / "disk");
   std::ofstream(root / "disk/file") << "old";
   std::atomic<int> rounds = 0;
