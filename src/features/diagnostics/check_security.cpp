@@ -230,9 +230,8 @@ Task<Finding> run_check(const Control* control, const CheckContext* context) {
 Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
   CheckContext context{env, data_dir, client.get(), "", {}};
-  const auto metrics = co_await client->request({.url = "/metrics"});
-  if (!metrics) co_return metrics.error();
-  context.metrics = metrics->body;
+  SKIFF_CO_TRY(const auto metrics, co_await client->request({.url = "/metrics"}));
+  context.metrics = metrics.body;
   const auto encryption =
       co_await cmdutil::get_record<cmdutil::EncryptionStatus>(client.get(), "/skiff/v1/encryption");
   if (encryption) context.encryption = *encryption;

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <sys/mount.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>

@@ -439,8 +439,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
       co_return address;
     }
     // The veth pair is incomplete or belongs to a deleted namespace.
-    auto removed = co_await state->env.blocking->run([veth] { return detach_veth(veth); });
-    if (!removed) co_return removed.error();
+    SKIFF_CO_CHECK(co_await state->env.blocking->run([veth] { return detach_veth(veth); }));
   } else {
     SKIFF_CO_TRY(auto allocated, state->allocate(sandbox.pod));
     const VethOwner owner{std::move(allocated), sandbox_id, 0};

@@ -262,9 +262,8 @@ Task<Result<int>> copy_to_pod(Session* s, std::string from, FileSpec to) {
   if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
   Output quiet{.quiet = true, .raw = false};
   const std::vector<std::string> test = {"test", "-d", to.path};
-  const auto test_exit_code = co_await run_in_pod(s, to.pod, test, nullptr, &quiet);
-  if (!test_exit_code) co_return test_exit_code.error();
-  if (*test_exit_code == 0 || to.path.ends_with('/'))
+  SKIFF_CO_TRY(const int test_exit_code, co_await run_in_pod(s, to.pod, test, nullptr, &quiet));
+  if (test_exit_code == 0 || to.path.ends_with('/'))
     to.path += "/" + base_name(fs::absolute(from, ec));
   const std::size_t slash = to.path.rfind('/');
   const std::string parent = slash == std::string::npos ? "." : to.path.substr(0, slash + 1);
