@@ -263,13 +263,12 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
   }
   const std::string outer_digest = manifest->digest;
-  auto parsed = parse_manifest(manifest->document);
-  if (!parsed) co_return parsed.error();
-  for (int depth = 0; parsed->index; ++depth) {
+  SKIFF_CO_TRY(auto parsed, parse_manifest(manifest->document));
+  for (int depth = 0; parsed.index; ++depth) {
     constexpr int kMaxIndexDepth = 4;
     if (depth == kMaxIndexDepth) co_return invalid("the image's indexes are nested too deeply");
     const std::string& arch = options.architecture;
-    const auto* chosen = choose_platform(parsed->manifests, arch);
+    const auto* chosen = choose_platform(parsed.manifests, arch);
     if (chosen == nullptr) {
       co_return Error{Code::not_found,
                       fmt::format("no match for platform in manifest: not found (the image has "
@@ -279,16 +278,15 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
     const std::string digest = chosen->digest;
     manifest = co_await repository->manifest(digest);
     if (!manifest) co_return manifest.error();
-    parsed = parse_manifest(manifest->document);
-    if (!parsed) co_return parsed.error();
+    SKIFF_CO_TRY(parsed, parse_manifest(manifest->document));
   }
   PendingImage pending;
-  auto config = co_await repository->document(parsed->config.digest);
+  auto config = co_await repository->document(parsed.config.digest);
   if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
   SKIFF_CO_TRY(auto config_document, parse_config(*config));
-  if (config_document.diff_ids.size() != parsed->layers.size()) {
+  if (config_document.diff_ids.size() != parsed.layers.size()) {
     co_return invalid(fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
-                                  parsed->layers.size(), config_document.diff_ids.size()));
+                                  parsed.layers.size(), config_document.diff_ids.size()));
   }
   const auto lease = co_await lease_layers(config_document.diff_ids);
   co_await verify_layers(config_document.diff_ids, pull->check);
@@ -299,11 +297,11 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   work->origin = {ref.name(), repository->access()};
   pull->progress = {pull->progress.ref};
   std::set<std::string> seen;
-  for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
+  for (std::size_t i = 0; i < parsed.layers.size(); ++i) {
     const auto& id = config_document.diff_ids[i];
     if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
-    work->pending_layers.emplace_back(parsed->layers[i], id);
-    pull->progress.total += parsed->layers[i].size;
+    work->pending_layers.emplace_back(parsed.layers[i], id);
+    pull->progress.total += parsed.layers[i].size;
   }
   const std::size_t workers =
       std::min(work->pending_layers.size(), std::max<std::size_t>(1, options.parallel_layers));
@@ -325,39 +323,35 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
 Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
                                                          Keyring keyring) {
   const std::string text = pull->progress.ref;
-  auto ref = ImageReference::parse(text);
-  if (!ref) co_return ref.error();
-  if (ref->registry.empty()) {
-    if (options.default_registry.empty()) {
-      co_return Error{
-          Code::not_found,
-          fmt::format("failed to pull image \"{}\": not found: it is not present locally "
-                      "and its name has no registry; import it (skiff image import), "
-                      "write the registry's host before its name, or configure a "
-                      "default registry",
-                      text)};
-    }
+  SKIFF_CO_TRY(ImageReference ref, ImageReference::parse(text));
+  if (ref.registry.empty() && options.default_registry.empty()) {
+    co_return Error{Code::not_found,
+                    fmt::format("failed to pull image \"{}\": not found: it is not present locally "
+                                "and its name has no registry; import it (skiff image import), "
+                                "write the registry's host before its name, or configure a "
+                                "default registry",
+                                text)};
   }
-  *ref = normalize_reference(std::move(*ref), options.default_registry);
+  ref = normalize_reference(std::move(ref), options.default_registry);
   keyring.add(options.keyring);
   std::string mirror_errors;
   Error last_error = unavailable("");
-  for (const Mirror& mirror : mirrors_of(ref->registry)) {
-    auto image = co_await pull_from(pull, *ref, keyring, mirror);
+  for (const Mirror& mirror : mirrors_of(ref.registry)) {
+    auto image = co_await pull_from(pull, ref, keyring, mirror);
     if (image) co_return std::move(image);
     last_error = image.error();
     mirror_errors += fmt::format("; mirror {}: {}", mirror.url, image.error().message);
     log::debug("runtime", "failed to pull image from mirror",
                {{"mirror", mirror.url}, {"error", image.error()}});
   }
-  const std::string full = ref->to_string();
+  const std::string full = ref.to_string();
   if (options.only_mirrors &&
-      (options.mirrors.contains(ref->registry) || options.mirrors.contains("*"))) {
+      (options.mirrors.contains(ref.registry) || options.mirrors.contains("*"))) {
     last_error.message = fmt::format(
         "failed to pull and unpack image \"{}\": only mirrors are allowed{}", full, mirror_errors);
     co_return last_error;
   }
-  auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
+  auto image = co_await pull_from(pull, ref, std::move(keyring), std::nullopt);
   if (!image) {
     Error error = image.error();
     error.message += mirror_errors;  // without internet access, these are the ones that matter

@@ -217,10 +217,9 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     if (!accept.empty()) headers.add("Accept", accept);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
     const bool had_authorization = !authorization_.empty();
-    auto response = co_await follow(url, std::move(headers));
-    if (!response) co_return response.error();
+    SKIFF_CO_TRY(auto response, co_await follow(url, std::move(headers)));
     // A challenge names where credentials are sent, so only the registry's own is answered here.
-    if (response->stream->status() != 401 || !http::same_origin(response->url, base_)) {
+    if (response.stream->status() != 401 || !http::same_origin(response.url, base_)) {
       accepted_ = accepted_ || had_authorization;
       co_return std::move(response);
     }
@@ -229,9 +228,9 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     const bool expired = std::exchange(accepted_, false);
     if (had_authorization && !expired) ++auth_index_;
     const bool more = !had_authorization || expired || auth_index_ < auths_.size();
-    const auto challenge = best_challenge(response->stream->headers());
+    const auto challenge = best_challenge(response.stream->headers());
     if (!more || !challenge) {
-      co_return co_await response_error(std::move(*response), path);
+      co_return co_await response_error(std::move(response), path);
     }
     auto authorized = co_await authorize(*challenge);
     // The token service can reject credentials too.
