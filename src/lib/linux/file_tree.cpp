@@ -133,12 +133,18 @@ class TreeWalk {
 
 bool is_mount_root(int directory, const char* name) {
   struct statx status {};
-  if (::statx(directory, name, kCached | AT_EMPTY_PATH, STATX_TYPE, &status) != 0) return false;
+  constexpr unsigned kFields = STATX_TYPE | STATX_INO;
+  if (::statx(directory, name, kCached | AT_EMPTY_PATH, kFields, &status) != 0) return false;
   if ((status.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0 || !S_ISDIR(status.stx_mode))
     return (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
   // Before Linux 5.8. Renaming "." always fails, with EXDEV if the two are in different mounts.
   const std::string self = *name == '\0' ? "." : std::string(name) + "/.", parent = self + "/../.";
-  return ::renameat(directory, self.c_str(), directory, parent.c_str()) != 0 && errno == EXDEV;
+  if (::renameat(directory, self.c_str(), directory, parent.c_str()) != 0 && errno == EXDEV)
+    return true;
+  struct statx above {};  // the root of a detached mount is its own parent
+  return ::statx(directory, parent.c_str(), kCached, kFields, &above) == 0 &&
+         above.stx_ino == status.stx_ino && above.stx_dev_major == status.stx_dev_major &&
+         above.stx_dev_minor == status.stx_dev_minor;
 }
 
 std::uint64_t file_usage(const std::string& path) {

@@ -1,4 +1,5 @@
 // Atomic volumes and logs, on a real file system.
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -284,6 +285,16 @@ TEST_CASE("an update of a volume does not enter a mount that appears meanwhile")
   foreign.check_kept();
   REQUIRE(write_atomically(root, {{"disk/file", {"12", 0644}}}, -1, WallTime()).has_value());
   CHECK(fs::file_size(root / "disk/file") == 2);
+}
+
+TEST_CASE("a mount is still recognized after a lazy unmount") {
+  const ForeignFiles foreign;
+  const Directory point;
+  REQUIRE(foreign.bind(point.path));
+  const UniqueFd opened(::open(point.path.c_str(), O_PATH | O_CLOEXEC));
+  REQUIRE(::umount2(point.path.c_str(), MNT_DETACH) == 0);
+  CHECK(sys::is_mount_root(opened.get(), ""));
+  CHECK(!sys::is_mount_root(AT_FDCWD, point.path.c_str()));
 }
 
 TEST_CASE("a volume that a mount covers is not written") {
