@@ -65,8 +65,8 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
     const Result<void> raised =
         co_await raise_cluster_version(store, ClusterVersions::supported().newest);
     if (raised) break;
-    // The first server of a Raft cluster may not have elected itself yet.
-    if (store->leader_role() != store::LeaderRole::none) co_return raised;
+    // A Raft server may not have elected itself yet, and etcd's response may be lost.
+    if (raised.error().code != Code::unavailable || store->append_error()) co_return raised;
     co_await clock->sleep_for(kVersionRetryDelay);
   }
   co_return use_stored_version(*store, *membership);

@@ -16,7 +16,7 @@
 namespace skiff::membership {
 namespace {
 
-// Servers join one at a time, so concurrent joins wait and retry.
+// Servers join one at a time, and the outcome of a write may be unknown. The request is idempotent.
 Task<Result<api::Value>> send_join_request(Env env, std::string ca_pem,
                                            http::ClientRequest request) {
   constexpr Duration kRetryDelay = 500ms;
@@ -24,8 +24,9 @@ Task<Result<api::Value>> send_join_request(Env env, std::string ca_pem,
   const TimePoint end = env.clock->now() + kTimeout;
   for (;;) {
     auto response = co_await joining::request_verified(env, ca_pem, request);
-    const bool busy = !response && has_cause(response.error(), kMembershipChangeInProgress);
-    if (!busy || env.clock->now() >= end) co_return response;
+    const bool transient = !response && (response.error().code == Code::unavailable ||
+                                         has_cause(response.error(), kMembershipChangeInProgress));
+    if (!transient || env.clock->now() >= end) co_return response;
     co_await env.clock->sleep_for(kRetryDelay);
   }
 }

@@ -2,8 +2,11 @@
 and watches report everything once."""
 import base64
 import contextlib
+import http.server
+import json
 import signal
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,10 +14,11 @@ import pytest
 import x509
 from api import CONNECTION_ERRORS, ApiError
 from cluster_load import Load
-from clusters import MAPS, NO_NODE, Cluster, Etcd, create_eventually, http_status, join_at, named, new_token
+from clusters import MAPS, NO_NODE, SECRETS, Cluster, Etcd, create_eventually, http_status, join_at, named, new_token
 from clusters import run_web_example, status_of, wait_for_endpoints, wait_for_pods
 from common import metric_value, wait_for
 from manifests import deployment, manifest
+from networks import serve_http
 from nodes import Server
 
 ANY_MAP = {"metadata": {"generateName": "any-"}}
@@ -65,6 +69,22 @@ def with_prefix(cluster, name, prefix):
     return server
 
 
+def lossy_proxy(etcd, port, lose):
+    """Returns the flags to reach etcd through a proxy. After etcd has run a transaction, lose(key) may drop the response."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            with urllib.request.urlopen(etcd.url + self.path, body) as response:
+                compared = json.loads(body).get("compare")
+                if not (compared and lose(base64.b64decode(compared[0]["key"]).decode())):
+                    self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+                    self.wfile.writelines(response)
+
+    serve_http(etcd.ip, port, Handler)
+    return "--datastore", f"http://{etcd.ip}:{port}"
+
+
 def resuming_watch(server, revision):
     """Yields the events of ConfigMaps, and continues after the last one when the watch breaks."""
     while True:
@@ -95,6 +115,39 @@ def test_server_starts_only_with_etcd():
     assert "has a path" in server.refused("--datastore", "http://127.0.0.1:2379/v3")
     etcd.start()
     server.start()
+
+
+def test_start_and_join_survive_lost_responses(cluster):
+    def lose_first(key):
+        if key not in lost and "/bootstrap-token-" not in key:
+            lost.add(key)
+            return True
+
+    lost = set()
+    first = with_prefix(cluster, "first", "/lossy").start(*lossy_proxy(cluster.etcd, 2390, lose_first))
+    create_eventually(first, SECRETS, named("kept"))
+    second = with_prefix(cluster, "second", "/lossy").start(*join_at(first, new_token(first)))
+    second.api.get("secret", "kept")
+    for server in first, second:
+        server.stop()
+    assert {"data-keys", "second"} <= {key.rpartition("/")[2] for key in lost}
+
+
+def test_create_with_a_lost_response_does_not_restore_a_deleted_object(cluster):
+    def delete_and_lose(key):
+        if key.endswith("/default/once") and not deleted:
+            deleted.append(a.api.delete("configmap", "once"))
+            return True
+
+    a, b = cluster
+    deleted = []
+    b.stop()
+    b.start(*lossy_proxy(cluster.etcd, 2391, delete_and_lose))
+    response = b.api.request("POST", MAPS, named("once"))
+    b.stop()
+    b.start()
+    assert deleted and not a.api.find("configmap", "once")
+    assert response.status == 503
 
 
 def test_secret_is_encrypted_in_etcd(cluster):
