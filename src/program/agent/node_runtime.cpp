@@ -65,7 +65,7 @@ Task<Result<void>> switch_runtime(Env env, std::string data_dir, std::string soc
     co_await next->close();
     SKIFF_CO_CHECK(usable);
   }
-  log::info("agent", "changing the container runtime; existing containers are replaced");
+  log::info("agent", "selecting the container runtime; containers of another one are replaced");
   SKIFF_CO_CHECK(co_await remove_all_pods(env, data_dir));
   co_return files::write_public(runtime_record_path(data_dir), socket);
 }
