@@ -1,5 +1,6 @@
 """Runs the commands in the documentation: code blocks marked <!-- run: PERSON --> are executed
 verbatim, in order, and must print what a following block marked <!-- output --> shows."""
+import os
 import pathlib
 import re
 import shutil
@@ -7,10 +8,15 @@ import sys
 
 import pytest
 
+import make
 import sandbox
 import tools
-from common import ROOT, SKIFF, run, wait_for
+from clusters import Etcd
+from common import ROOT, SKIFF, run, sh, wait_for
+from cri_node import CriRuntime
 from machines import Machine, ShellUser, token_in
+from private_host import complete_cgroup_mounts, enter_cgroup_namespace
+from systemd_machines import SystemdMachine
 
 pytestmark = pytest.mark.isolated
 # The documents in which each person has commands, in the order of running them.
@@ -30,6 +36,11 @@ DOCUMENTS = {
     **dict.fromkeys(["first", "joining", "member", "survivor"], "high-availability"),
     "vault": "secrets-encryption",
     "dual": "networking",
+    "etcd": "external-etcd",
+    "hardened": "hardened-installation",
+    "containerd": "container-runtimes",
+    "docker": "docker",
+    **dict.fromkeys(["kubeadm", "worker"], "upstream-components"),
 }
 BLOCK = r"```.*\n((?:(?!```).*\n)*)```\n"
 MARKED = re.compile(rf"^<!-- run: ([\w ]+) -->\n{BLOCK}(?:\n*<!-- output -->\n{BLOCK})?", re.M)
@@ -252,6 +263,61 @@ def test_a_dual_stack_server():
     follow(machine, "dual")
     assert machine.api().get("service", "kubernetes")["spec"]["clusterIP"] == "10.43.0.1"
     machine.shell("skiff status")
+
+
+@pytest.mark.full
+def test_a_server_with_external_etcd():
+    machine = Machine("box")
+    Etcd(beside=machine).start()
+    follow(machine, "etcd")
+
+
+@pytest.mark.full
+def test_a_hardened_installation():
+    machine = SystemdMachine("box")
+    machine.shell("mount --make-rshared /run")  # for LoadCredential; in a container, systemd does not do it
+    follow(machine, "hardened")
+
+
+@pytest.mark.full
+def test_a_server_with_containerd():
+    CriRuntime().start().import_images()
+    sh("mkdir -p /run/systemd/system")  # for skiff install
+    user = ShellUser()
+    follow(user, "containerd")
+
+
+@pytest.mark.full
+@pytest.mark.release_build
+def test_the_guide_to_docker(monkeypatch):
+    """The engine is Podman."""
+    sh(enter_cgroup_namespace())
+    complete_cgroup_mounts()
+    user, binary = ShellUser(), pathlib.Path(SKIFF).read_bytes()
+    monkeypatch.setenv("SKIFF_GZIP_LEVEL", "0")
+    architecture = make.ARCHITECTURES[int.from_bytes(binary[18:20], "little")]
+    (user.home / "skiff-0.1.0-linux-amd64.oci.tar").write_bytes(make.container_image("0.1.0", architecture, binary, 0))
+    (user.home / "bin/docker").write_text(
+        f"""#!/bin/sh
+        PATH='{os.environ["PATH"]}' exec podman --root ~/root --runroot ~/runroot --tmpdir ~/tmp \\
+          --cgroup-manager cgroupfs --events-backend none --runtime runc "$@"
+        """
+    )
+    sandbox.cleanup.callback(user.shell, "docker rm -afv")  # Podman keeps locks and addresses outside the sandbox
+    waiting = {"docker logs": "until docker logs skiff | grep -q '#key='; do sleep 1; done; docker logs"}
+    follow(user, "docker", {"--detach": "--detach --ulimit nofile=4096 --ulimit nproc=4096", **waiting})
+
+
+@pytest.mark.full
+def test_an_agent_with_a_bootstrap_kubeconfig():
+    """A skiff server replaces the kubeadm cluster, so the guide shows only what the agent prints."""
+    server, worker = Machine("box"), Machine("worker")
+    server.shell("skiff install; install -D /var/lib/skiff/pki/ca.crt /etc/kubernetes/pki/ca.crt")
+    token = token_in(server.shell("skiff token create --agent")).rpartition("::")[2]
+    follow(server, "kubeadm", {"SERVER": server.ip, "$(kubeadm token create)": token})
+    shutil.copy(server.home / "bootstrap.conf", worker.home)
+    follow(worker, "worker")
+    server.api().wait("node", "worker")
 
 
 @pytest.mark.full
