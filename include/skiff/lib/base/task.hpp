@@ -8,6 +8,7 @@
 #include <boost/asio/cancellation_signal.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/steady_timer.hpp>
+#include <boost/asio/this_coro.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/intrusive/list.hpp>
@@ -73,12 +74,15 @@ class TaskGroup {
   // logged with `name` and fails the task's whole component.
   void spawn(std::string name, Task<void> task);
 
-  // Asks every running task to stop at its next suspension point. Tasks spawned later are not
-  // affected.
+  // Asks every task to stop at its next suspension point, and closes the group: a task that is
+  // spawned later is cancelled as soon as it starts.
   void cancel();
+  // Undoes the closing, for a group that is used again. Cancelled tasks stay cancelled.
+  void reopen() noexcept { closed_ = false; }
 
-  // Returns when no task is left. Not affected by cancel(); the calling coroutine ignores
-  // cancellation from then on.
+  // Returns when no task is left, even if the caller is cancelled meanwhile: that takes effect at
+  // its next co_await. A caller that may already be cancelled, or that has more to wait for, needs
+  // ignore_cancellation() first.
   Task<void> join();
   Task<void> cancel_and_join() {
     cancel();
@@ -96,11 +100,19 @@ class TaskGroup {
     bool ended = false;
   };
   void finished(std::list<std::shared_ptr<Entry>>::iterator entry, std::exception_ptr error);
+  void cancel(std::shared_ptr<Entry> entry);
 
   Executor executor_;
   std::list<std::shared_ptr<Entry>> entries_;
   Signal ended_;
+  bool closed_ = false;
 };
+
+// After `co_await ignore_cancellation()`, the running task, including the coroutines that await the
+// caller, cannot be cancelled and forgets an earlier cancellation. For the cleanup at a task's end.
+inline auto ignore_cancellation() {
+  return asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+}
 
 // Runs both tasks until one ends, then cancels the other and waits for it. Cancelling the caller
 // cancels both and propagates as an ordinary cancellation.
