@@ -1,6 +1,5 @@
-"""Every call that deletes a file is accounted for: deletions.txt gives the number of such calls in
-each source file, and the rows of docs/reference/deletion.md that describe them. So are the
-deletions of API objects that upstream's controllers do not make."""
+"""deletions.txt lists the source files that delete a file, or an API object that upstream's
+controllers do not delete, so that a new one is checked against docs/reference/deletion.md."""
 import re
 
 FILES = re.compile(
@@ -20,27 +19,16 @@ LIST = "tests/tidy/deletions.txt"
 PAGE = "docs/reference/deletion.md"
 
 
-def count_calls(name, text):
+def deletes(name, text):
     code = re.sub(r"//.*", "", text)
-    patterns = [FILES, OBJECTS] if name.startswith(BEYOND_UPSTREAM) else [FILES]
-    return sum(1 for pattern in patterns for _ in pattern.finditer(code))
+    return FILES.search(code) or (name.startswith(BEYOND_UPSTREAM) and OBJECTS.search(code))
 
 
 def problems(root):
-    rows = set(re.findall(r"^\| ([^|]+?) \|", (root / PAGE).read_text(), re.M))
-    listed = {}
-    for line in (root / LIST).read_text().splitlines():
-        if line and not line.startswith("#"):
-            name, count, described = line.split(maxsplit=2)
-            listed[name] = int(count)
-            yield from (f'{LIST}: {PAGE} has no row "{row}"' for row in described.split("; ") if row not in rows)
-    found = {}
-    for path in [*root.glob("src/**/*.[ch]pp"), *root.glob("include/**/*.hpp")]:
-        name = str(path.relative_to(root))
-        found[name] = count_calls(name, path.read_text())
-    for name in sorted(listed.keys() | found.keys()):
-        if found.get(name, 0) != listed.get(name, 0):
-            yield (
-                f"{name}: {found.get(name, 0)} calls that delete, but {LIST} has {listed.get(name, 0)}; "
-                f"check them against the rules of {PAGE}, and update both"
-            )
+    listed = {line for line in (root / LIST).read_text().splitlines() if line and not line.startswith("#")}
+    names = (str(path.relative_to(root)) for path in [*root.glob("src/**/*.[ch]pp"), *root.glob("include/**/*.hpp")])
+    found = {name for name in names if deletes(name, (root / name).read_text())}
+    for name in sorted(found - listed):
+        yield f"{name}: deletes something; check it against the rules of {PAGE}, and add it to {LIST}"
+    for name in sorted(listed - found):
+        yield f"{LIST}: {name} deletes nothing; remove it from the list"

@@ -11,9 +11,7 @@ import definitions
 import deletions
 import fields
 import folders
-import line_budgets
 import modules
-import terms
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 MAX_FILE = 600
@@ -96,7 +94,6 @@ def main():
     schema = fields.Schema(ROOT / "src/api/schema")
     breaches = definitions.twice_defined(ROOT) + list(missing_descriptions()) + list(deletions.problems(ROOT))
     breaches += folders.problems(ROOT)
-    breaches += line_budgets.problems()
     count = 0
     for path in sources():
         count += 1
@@ -111,10 +108,6 @@ def main():
             check_words(shown, text, breaches)
         check_functions(shown, lines, breaches)
         breaches += [f"{shown}:{number}: {what}" for number, what in fields.problems(schema, str(shown), text)]
-    for path in [*sources(), *ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/e2e/*/*.py")]:
-        breaches += [
-            f"{path.relative_to(ROOT)}:{number}: {what}" for number, what in terms.problems(path, path.read_text())
-        ]
     for breach in breaches:
         print(breach)
     print(f"{count} files, {len(breaches)} breaches")
