@@ -11,7 +11,6 @@
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/node/network/routes.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -92,7 +91,7 @@ class GroupTest {
   Task<void> on_each_node(Task<void> (GroupTest::*step)(std::size_t)) {
     TaskGroup tasks(env_.executor);
     for (std::size_t i = 0; i < nodes_.size(); ++i) tasks.spawn("node test", (this->*step)(i));
-    co_await wait_for_all(&tasks);
+    co_await tasks.join();
   }
 
   Task<Result<api::Value>> send(std::size_t node, http::Method method, std::string suffix) {

@@ -10,7 +10,6 @@
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/features/ingress/support.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/node/network/explain.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -47,7 +46,7 @@ class TrafficCheck {
     }
     TaskGroup tasks(env.executor);
     for (const auto& entry : endpoints_) tasks.spawn("connections", connect_from(entry.first));
-    co_await wait_for_all(&tasks);
+    co_await tasks.join();
     co_return std::move(report_);
   }
 

@@ -221,6 +221,7 @@ void Cluster::restart_controllers() {
   State& s = *state_;
   s.run_to_completion(s.stop(&s.component_tasks));
   s.components.reset();
+  s.component_tasks.reopen();
   s.start_components();
 }
 

@@ -49,24 +49,11 @@ constexpr Duration kMaxRestartDelay = 1min;
 constexpr Duration kStableRun = 5min;  // resets the delay
 constexpr Duration kTeardownTimeout = 5min;
 
-// Repeats, because a task that waits for another thread outlives its cancellation and may spawn
-// more.
-Task<void> keep_cancelling(SupervisedComponent* c) {
-  for (;;) {
-    c->tasks.cancel();
-    co_await c->env.clock->sleep_for(20ms);
-  }
-}
-
-Task<void> cancel_and_join_tasks(SupervisedComponent* c) {
-  while (c->tasks.size() > 0) co_await race(c->tasks.join(), keep_cancelling(c));
-}
-
 Task<void> tear_down(SupervisedComponent* c) {
-  co_await cancel_and_join_tasks(c);
+  co_await c->tasks.cancel_and_join();
   if (!c->lifecycle.stop) co_return;
   co_await c->lifecycle.stop();
-  co_await cancel_and_join_tasks(c);
+  co_await c->tasks.cancel_and_join();
 }
 
 // State that tasks still use cannot be destroyed, so only a new process can restore the component.
@@ -89,6 +76,7 @@ Result<void> create_instance(SupervisedComponent* c) {
 void restart(SupervisedComponent* c) {
   const ComponentScope scope(c->env);
   c->set_error(std::nullopt);
+  c->tasks.reopen();
   try {
     const Result<void> created = create_instance(c);
     if (created) {
@@ -128,8 +116,8 @@ Task<void> run_supervised(std::shared_ptr<SupervisedComponent> c) {
   } catch (...) {
     stopped = std::current_exception();
   }
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  co_await cancel_and_join_tasks(c.get());
+  co_await ignore_cancellation();
+  co_await c->tasks.cancel_and_join();
   co_await c->teardown.join();
   c->retire_instance();
   c->component->instance_resources.clear();

@@ -16,7 +16,6 @@
 #include "component.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/heap.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "stack_dump.hpp"
@@ -138,8 +137,10 @@ void TaskGroup::spawn(std::string name, Task<void> task) {
     finished(it, std::move(error));
     if (context != nullptr) context->component->release_context(context);
   };
+  const bool was_closed = closed_;
   asio::co_spawn(context != nullptr ? component_executor(context) : executor_, std::move(task),
                  asio::bind_cancellation_slot(entry->signal.slot(), std::move(on_end)));
+  if (was_closed) cancel(std::move(entry));
 }
 
 void TaskGroup::finished(std::list<std::shared_ptr<Entry>>::iterator entry,
@@ -164,28 +165,32 @@ std::vector<std::string> TaskGroup::names() const {
 }
 
 void TaskGroup::cancel() {
+  closed_ = true;
   // Emitting may finish tasks at once, which takes them off the list: walk a copy.
-  const std::vector<std::shared_ptr<Entry>> copy(entries_.begin(), entries_.end());
-  for (const auto& entry : copy) {
-    // From another thread, this runs later. The task may have ended by then, and co_spawn's
-    // cancellation handler would access freed memory.
-    asio::dispatch(executor_, [entry] {
-      if (!entry->ended) entry->signal.emit(asio::cancellation_type::terminal);
-    });
-  }
+  for (const auto& entry : std::vector(entries_.begin(), entries_.end())) cancel(entry);
+}
+
+void TaskGroup::cancel(std::shared_ptr<Entry> entry) {
+  // From another thread, this runs later. The task may have ended by then, and co_spawn's
+  // cancellation handler would access freed memory.
+  asio::dispatch(executor_, [entry = std::move(entry)] {
+    if (!entry->ended) entry->signal.emit(asio::cancellation_type::terminal);
+  });
 }
 
 Task<void> TaskGroup::join() {
   // A joiner that is itself being cancelled must still wait: the tasks use what it is about to
   // free.
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  while (!entries_.empty()) co_await ended_.wait();
-}
-
-Task<void> wait_for_all(TaskGroup* group) {
-  const auto executor = co_await asio::this_coro::executor;
-  auto uncancellable = asio::bind_cancellation_slot(asio::cancellation_slot(), asio::use_awaitable);
-  co_await asio::co_spawn(executor, group->join(), std::move(uncancellable));
+  const bool throws = co_await asio::this_coro::throw_if_cancelled();
+  co_await asio::this_coro::throw_if_cancelled(false);
+  while (!entries_.empty()) {
+    try {
+      co_await ended_.wait();
+    } catch (const boost::system::system_error& error) {
+      if (error.code() != asio::error::operation_aborted) throw;
+    }
+  }
+  co_await asio::this_coro::throw_if_cancelled(throws);
 }
 
 Task<void> race(Task<void> one, Task<void> other) {

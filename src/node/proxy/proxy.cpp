@@ -461,7 +461,7 @@ Task<void> Proxy::State::run() {
     stopped = std::current_exception();
   }
   // Cancellation waits until the ports are closed.
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  co_await ignore_cancellation();
   co_await health.stop();
   co_await healthz.stop();
   if (userspace_proxy) co_await userspace_proxy->stop();

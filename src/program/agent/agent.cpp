@@ -283,7 +283,7 @@ class Agent {
   TaskGroup tasks_;
   WorkerAddresses addresses_;
   std::optional<daemon::RootKeyring> keyring_;
-  daemon::ExitStack exits_{clock_};  // owns the following
+  daemon::ExitStack exits_;  // owns the following
   ServerConnection* connection_ = nullptr;
   KubeconfigConnection* kubeconfig_ = nullptr;  // used in place of connection_
   OfflineStore* offline_store_ = nullptr;

@@ -10,7 +10,6 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/backoff.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -346,7 +345,7 @@ Task<std::vector<ProbeResult>> send_probes(Env env, ProbeRequest request) {
   for (std::size_t i = 0; i < results.size(); ++i) {
     probes.spawn("probe", run_probe(Prober(env, request, request.probes[i], results[i])));
   }
-  co_await wait_for_all(&probes);
+  co_await probes.join();
   co_return results;
 }
 

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::daemon {
 
@@ -26,7 +25,7 @@ Task<void> ExitStack::unwind() {
     current_ = std::move(entries_.back());
     entries_.pop_back();
     if (current_.stop) co_await current_.stop();
-    if (current_.group) co_await stop_all(current_.group, &clock_);
+    if (current_.group) co_await current_.group->cancel_and_join();
     current_ = {};
   }
 }

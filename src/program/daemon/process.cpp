@@ -176,14 +176,6 @@ bool host_shutting_down() {
   return state && state->output.starts_with("stopping");
 }
 
-// Cancels repeatedly: a task that waits for another thread outlives its cancellation briefly and
-// may start new tasks.
-Task<void> stop_all(TaskGroup* group, Clock* clock) {
-  constexpr Duration kPollPeriod = 20ms;
-  for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kPollPeriod);
-  co_await group->join();
-}
-
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
   timer->expires_after(60s);  // as upstream's, and within the 90 s that systemd waits
   timer->async_wait([waits_for](boost::system::error_code ec) {

@@ -436,7 +436,7 @@ class Server {
   bool stop_requested_ = false;
   int exit_code_ = 0;  // after a requested stop
   Datastore datastore_{env_, node_, options_.membership, options_.certificates};
-  daemon::ExitStack exits_{clock_};     // owns all other components
+  daemon::ExitStack exits_;             // owns all other components
   FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
 };
 

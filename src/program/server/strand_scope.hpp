@@ -15,12 +15,13 @@ struct StrandScope {
 
   const Env env;
   TaskGroup tasks{env.executor};
-  daemon::ExitStack exits{*env.clock};
+  daemon::ExitStack exits;
 
  private:
   Task<void> unwind() {
-    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+    co_await ignore_cancellation();
     co_await race(exits.unwind(), log_delays());
+    tasks.reopen();
   }
   Task<void> log_delays() {
     for (;;) {

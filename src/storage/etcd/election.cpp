@@ -71,8 +71,6 @@ Task<Result<void>> EtcdElection::campaign() {
   for (;;) {
     if (is_leader()) co_return Result<void>();
     co_await tasks_.join();  // tasks of the previous term
-    // Joining disables cancellation, but a campaign must remain cancellable.
-    co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
     auto won = co_await try_acquire();
     if (won && *won) {
       log::info("etcd", "elected leader", {{"name", candidate_}});

@@ -8,7 +8,6 @@
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/controlplane/scheduler/scheduler.hpp"
 #include "skiff/features/simulated/nodes.hpp"
-#include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/joining/token.hpp"
 
@@ -72,7 +71,8 @@ class ApiServerProcess final : public Process {
   Task<void> stop() override {
     cluster_.https = nullptr;
     co_await server_->stop();
-    co_await daemon::stop_all(&tasks_, cluster_.env.clock);
+    co_await tasks_.cancel_and_join();
+    tasks_.reopen();  // for the next start
     nodes_.reset();
     informers_.reset();
     cluster_.admin.reset();
@@ -131,7 +131,8 @@ class ControllerProcess final : public Process {
   }
 
   Task<void> stop() override {
-    co_await daemon::stop_all(&tasks_, cluster_.env.clock);
+    co_await tasks_.cancel_and_join();
+    tasks_.reopen();  // for the next start
     scheduler_.reset();
     controllers_.reset();
     informers_.reset();

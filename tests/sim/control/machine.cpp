@@ -9,7 +9,6 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/program/agent/server_connection.hpp"
-#include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "sockets.hpp"
 
@@ -164,9 +163,11 @@ Task<void> Machine::start_kubelet() {
 }
 
 Task<void> Machine::stop() {
-  co_await daemon::stop_all(&starting_, cluster_.env.clock);
+  co_await starting_.cancel_and_join();
+  starting_.reopen();  // for the next start
   if (components_ && components_->kubelet) co_await components_->kubelet->stop();
-  co_await daemon::stop_all(&tasks_, cluster_.env.clock);
+  co_await tasks_.cancel_and_join();
+  tasks_.reopen();  // for the next start
   components_.reset();
 }
 

@@ -13,7 +13,6 @@ namespace skiff::daemon {
 // well as a complete one. Use on the event loop.
 class ExitStack {
  public:
-  explicit ExitStack(Clock& clock) : clock_(clock) {}
   ~ExitStack();  // requires that unwind() has returned
 
   // Keeps the object of a smart pointer until everything pushed later has ended.
@@ -45,7 +44,6 @@ class ExitStack {
     TaskGroup* group = nullptr;
   };
 
-  Clock& clock_;
   std::vector<Entry> entries_;
   Entry current_{.name = "the startup"};
 };

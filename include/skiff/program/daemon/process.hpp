@@ -44,9 +44,6 @@ inline constexpr const char* kShutdownMarker = "/run/skiff-shutdown";
 // Blocking.
 bool host_shutting_down();
 
-// Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
-Task<void> stop_all(TaskGroup* group, Clock* clock);
-
 // A shutdown watchdog: logs the step that `waits_for` names and exits after 60 s, unless
 // `timer` is cancelled. This is safe: acknowledged writes are on disk and pods keep running.
 void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);

@@ -9,7 +9,6 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -313,7 +312,7 @@ Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
   TaskGroup group(env_.executor);
   for (WebhookCall& call : calls)
     group.spawn("webhook " + call.hook->name, call_into(&call, &results[call.index]));
-  co_await wait_for_all(&group);
+  co_await group.join();
   for (const Result<void>& v : results) {
     if (!v) co_return v;
   }

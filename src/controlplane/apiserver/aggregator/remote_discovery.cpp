@@ -5,7 +5,6 @@
 #include "skiff/api/editors/apidiscovery.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -143,7 +142,7 @@ Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
                   contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));
     }
   }
-  co_await wait_for_all(&group);
+  co_await group.join();
   co_return out;
 }
 
@@ -191,7 +190,7 @@ Task<void> RemoteDiscovery::refresh() {
       group.spawn("discovery of " + service->name,
                   contain(env_, "apiserver", service->name, refresh_one(service)));
   }
-  if (group.size() > 0) co_await wait_for_all(&group);
+  co_await group.join();
 }
 
 }  // namespace skiff::apiserver

@@ -6,7 +6,6 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -164,7 +163,7 @@ Task<void> UsageCollector::refresh(std::vector<std::string> names) {
     TaskGroup reads(env_.executor);
     for (const std::string& name : names)
       reads.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
-    co_await wait_for_all(&reads);
+    co_await reads.join();
     std::erase_if(names, [&](const std::string& n) { return by_name_[n].responses != 1; });
   }
 }

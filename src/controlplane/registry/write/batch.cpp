@@ -4,7 +4,6 @@
 #include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
@@ -93,7 +92,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
   }
   // The tasks use this frame, so a cancelled caller has to wait for them too.
   co_await asio::this_coro::throw_if_cancelled(false);
-  if (tasks.size() > 0) co_await wait_for_all(&tasks);
+  co_await tasks.join();
   co_await asio::this_coro::throw_if_cancelled(throws);
   if (failure) std::rethrow_exception(failure);
   co_return std::move(batch.results);

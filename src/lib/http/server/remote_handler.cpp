@@ -324,6 +324,7 @@ void RemoteHandler::spawn_handler(const std::shared_ptr<Call>& call) noexcept {
       if (used_groups_.size() < kMaxUsedGroups) break;
     }
     if (!call->group) call->group = std::make_unique<TaskGroup>(loop_.executor);
+    call->group->reopen();
     call->group->spawn("http request", run_handler(call));
   } catch (...) {
     log_if_failed(std::current_exception());

@@ -124,8 +124,7 @@ Task<void> ServerLoop::accept_all() {
 }
 
 Task<void> ServerLoop::reap() {
-  // Joining disables cancellation, so this task checks for shutdown itself.
-  while (!stopping || !connections.empty()) {
+  for (;;) {
     if (ended.empty()) {
       co_await connection_closed.wait();
       continue;
@@ -202,7 +201,6 @@ void ServerLoop::start(UniqueFd listener, std::vector<ServerLoop*> peers) {
 
 Task<void> ServerLoop::stop(Duration grace) {
   stopping = true;
-  connection_closed.notify_all();
   if (acceptor_) {
     boost::system::error_code ignored;
     acceptor_->close(ignored);

@@ -134,7 +134,7 @@ Task<void> PodWorker::run() {
     canceled = std::current_exception();
   }
   // Disable cancellation: the tasks must be joined before their state is destroyed.
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  co_await ignore_cancellation();
   co_await pod_.tasks().cancel_and_join();
   if (canceled) std::rethrow_exception(canceled);
 }

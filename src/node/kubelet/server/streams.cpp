@@ -192,7 +192,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
   // Disable cancellation, because the streams' tasks must be joined. A server that stops ends the
   // session through its quota.
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  co_await ignore_cancellation();
   const bool websocket = http::is_websocket_request(request);
   auto accepting = websocket
                        ? accept_websocket_channels(env_, std::move(request), exchange, options)
@@ -217,7 +217,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   if (sandbox.empty()) co_return Error{Code::internal, "the pod is not running"};
   SKIFF_CO_TRY(std::vector<std::uint16_t> ports, parse_ports(request.query));
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes + kLargeReadBytes));
-  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  co_await ignore_cancellation();
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl uses
   std::unique_ptr<Channels> link;
   if (http::is_websocket_request(request)) {

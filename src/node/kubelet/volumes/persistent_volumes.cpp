@@ -14,7 +14,6 @@
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
-#include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "volumes/csi_checkpoint.hpp"
@@ -213,7 +212,7 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
       measuring.spawn("measure volume", measure_into(pod->uid(), ready->path, &claims.back().disk));
     }
   }
-  co_await wait_for_all(&measuring);
+  co_await measuring.join();
   for (auto& [uid, claims] : out) {
     std::erase_if(claims, [](const ClaimUsage& claim) { return claim.disk.capacity == 0; });
   }

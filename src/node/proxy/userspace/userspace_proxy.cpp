@@ -148,7 +148,9 @@ void UserspaceProxy::State::change(const FrontendKey& key, Listener& listener, F
   }
   if (frontend.closes_removed) {
     for (auto& [target, relays] : relays_by_endpoint) {
-      if (std::ranges::count(frontend.inside.targets, target) == 0) relays.cancel();
+      if (std::ranges::count(frontend.inside.targets, target) > 0) continue;
+      relays.cancel();
+      relays.reopen();  // the endpoint may return
     }
   }
   listener.rules = std::move(frontend);

@@ -48,6 +48,54 @@ TEST_CASE("cancel stops sleepers and join waits for them") {
   CHECK(joined);
 }
 
+TEST_CASE("a cancelled group cancels later tasks, until it is reopened") {
+  asio::io_context io;
+  VirtualClock clock;
+  TaskGroup group(io.get_executor());
+  int woken = 0;
+  auto sleeper = [&]() -> Task<void> {
+    co_await clock.sleep_for(1min);
+    ++woken;
+  };
+  auto survivor = [&]() -> Task<void> {
+    co_await ignore_cancellation();
+    co_await clock.sleep_for(1s);
+    group.spawn("from a task", sleeper());
+  };
+  group.spawn("survivor", survivor());
+  group.cancel();
+  group.spawn("from outside", sleeper());
+  clock.run_for(io, 1h);
+  CHECK(woken == 0);
+  group.reopen();
+  group.spawn("after reopening", sleeper());
+  clock.run_for(io, 1h);
+  CHECK(woken == 1);
+}
+
+TEST_CASE("join outlasts a cancellation, and leaves its caller cancellable") {
+  for (const Duration cancel_after : {1s, 3s}) {  // during the join, and after it
+    asio::io_context io;
+    VirtualClock clock;
+    TaskGroup inner(io.get_executor()), outer(io.get_executor());
+    std::optional<std::size_t> left_after_join;
+    bool continued = false;
+    auto joiner = [&]() -> Task<void> {
+      co_await inner.join();
+      left_after_join = inner.size();
+      co_await clock.sleep_for(1min);
+      continued = true;
+    };
+    inner.spawn("sleeper", clock.sleep_for(2s));
+    outer.spawn("joiner", joiner());
+    clock.run_for(io, cancel_after);
+    outer.cancel();
+    clock.run_for(io, 1h);
+    CHECK(left_after_join == 0);
+    CHECK_FALSE(continued);
+  }
+}
+
 TEST_CASE("a signal wakes each waiter once and in order, also when it is destroyed") {
   asio::io_context io;
   TaskGroup group(io.get_executor()), cancelled(io.get_executor());

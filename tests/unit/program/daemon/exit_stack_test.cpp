@@ -10,7 +10,7 @@ TEST_CASE("an exit stack ends each entry before it begins with the earlier one")
   test::Loop loop;
   Clock& clock = *loop.env.clock;
   std::vector<std::string> ended;
-  ExitStack exits(clock);
+  ExitStack exits;
   const auto task = [&](Duration duration) -> Task<void> {
     const ScopeExit record([&] { ended.push_back(exits.waiting_for()); });
     co_await clock.sleep_for(duration);

@@ -82,7 +82,10 @@ class Loop {
   }
   Executor executor() { return io_.get_executor(); }
   asio::io_context& io() { return io_; }
-  void cancel() { tasks_.cancel(); }
+  void cancel() {
+    tasks_.cancel();
+    tasks_.reopen();
+  }
 
   VirtualClock clock;
   metrics::Registry metrics;

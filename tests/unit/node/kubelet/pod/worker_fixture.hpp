@@ -101,6 +101,7 @@ struct Node {
     worker_task.group.cancel();
     tasks.group.cancel();
     loop.run();
+    tasks.group.reopen();
     tasks.group.spawn("stop watches", objects.stop());
     loop.run();
   }
@@ -112,6 +113,7 @@ struct Node {
   void restart_kubelet() {
     worker_task.group.cancel();
     loop.run();
+    worker_task.group.reopen();
     statuses.forget("u1");
     volumes.forget("u1");
     worker = std::make_unique<PodWorker>(context, PodPtr(api.find(kPod)));
