@@ -17,7 +17,7 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/cluster_settings.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/trust.hpp"

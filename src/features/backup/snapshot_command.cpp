@@ -23,7 +23,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/encryption.hpp"

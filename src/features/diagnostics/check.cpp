@@ -1,163 +1,31 @@
 // `skiff check`: host preflight checks.
 #include <fmt/format.h>
 #include <sched.h>
-#include <sys/mount.h>
 #include <unistd.h>
 
-#include <filesystem>
-
 #include "commands.hpp"
-#include "skiff/api/client/http_client.hpp"
+#include "disk_writes.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
-#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/result.hpp"
-#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/check.hpp"
-#include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
-#include "skiff/program/agent/test_pods.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/storage/store/log.hpp"
+#include "test_container.hpp"
 
 namespace skiff::diagnostics {
 namespace {
 
-// Hidden by a private tmpfs, because the runtime may mount cgroup hierarchies below it.
-constexpr const char* kScratchMount = "/run";
-
-Task<Result<runtime::Image>> copy_own_program(std::string directory) {
-  std::error_code ec;
-  std::filesystem::create_directories(directory, ec);
-  std::filesystem::copy_file(agent::demo_executable("/proc/self/exe"), directory + "/skiff", ec);
-  if (ec) co_return unavailable("failed to copy the skiff binary: " + ec.message());
-  runtime::Image image;
-  image.id = "skiff";
-  image.layers.push_back(directory);
-  co_return image;
-}
-
-Task<Result<void>> run_in_new_runtime(Env env, std::string directory) {
-  runtime::RuntimeOptions runtime_options;
-  runtime_options.state_dir = directory + "/state";
-  runtime_options.data_dir = directory + "/data";
-  SKIFF_CO_TRY(const auto runtime, runtime::make_runtime(env, std::move(runtime_options)));
-  agent::TestPods::Options options;
-  options.image = [directory] { return copy_own_program(directory + "/image"); };
-  options.apparmor = "unconfined";  // the default profile is shared with a running node
-  agent::TestPods pods(env, *runtime, std::move(options));
-  Result<void> outcome = co_await runtime->recover();
-  if (outcome) {
-    const Result<agent::TestPodInfo> pod = co_await pods.create();
-    if (!pod) outcome = pod.error();
-  }
-  co_await pods.remove_pods();
-  co_await runtime->close();
-  co_return outcome;
-}
-
-Task<Result<void>> run_and_undo(Env env) {
-  // The name of the cgroup is derived from this path.
-  const std::string directory = kScratchMount + ("/skiff-check-" + env.random->name_suffix(8));
-  std::error_code ec;
-  std::filesystem::create_directory(directory, ec);
-  const sys::HostRecord changes(directory + "/host-changes");
-  SKIFF_CO_CHECK(changes.create());
-  sys::record_host_changes_in(changes, changes);
-  const Result<void> outcome = co_await run_in_new_runtime(env, directory);
-  std::vector<std::string> report;
-  const Result<void> undone = changes.undo(report);
-  co_return outcome ? undone : outcome;
-}
-
-// Runs this program in a container of the built-in runtime, and removes every trace of it. Fails
-// with method_not_allowed if this build cannot run in one. Blocks. The process must have no other
-// thread, and stays in a mount namespace of its own.
-Result<void> run_test_container() {
-  if (::unshare(CLONE_NEWNS) != 0 ||
-      ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0) {
-    return errno_error(errno, "failed to create a mount namespace");
-  }
-  // Hidden mounts stay in the mount table, where the runtime would find those of a running node.
-  SKIFF_CHECK(daemon::unmount_below(kScratchMount + std::string("/skiff/cgroup")));
-  if (::mount("tmpfs", kScratchMount, "tmpfs", 0, "mode=0755") != 0) {
-    return errno_error(errno, "failed to mount a tmpfs");
-  }
-  const ScopeExit unmount([] { ::umount2(kScratchMount, MNT_DETACH); });
-  log::set_level(log::Level::error);  // other checks report what the runtime would warn about
-  SKIFF_CHECK(cmdutil::run_task(run_and_undo));
-  return {};
-}
-
 sys::Finding finding(const char* what, const Result<void>& result, const char* impact) {
   return {what, result.has_value(), result ? "works" : result.error().message, impact};
-}
-
-std::string format_bytes(std::uint64_t bytes) {
-  const auto n = static_cast<double>(bytes);
-  if (n < 1e6) return fmt::format("{:.1f} kB", n / 1e3);
-  return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
-}
-
-// Empty if this data directory's server is not running.
-std::optional<store::WriteSummary> fetch_write_summary(const std::string& data_dir) {
-  std::optional<store::WriteSummary> out;
-  (void)cmdutil::run_task([&](Env env) -> Task<Result<void>> {
-    SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, data_dir));
-    SKIFF_CO_TRY(const auto metrics, co_await client->request({.url = "/metrics", .timeout = 5s}));
-    if (metrics.status == 200) out = store::summarize_writes(metrics.body, env.clock->wall());
-    co_return Result<void>();
-  });
-  return out;
-}
-
-// Startup writes a burst of data, so an early daily estimate would be misleading.
-bool has_daily_estimate(const store::WriteSummary& writes) {
-  constexpr std::uint64_t kHoursPerDay = 24;
-  return writes.per_day > 0 && writes.per_day <= kHoursPerDay * writes.bytes;
-}
-
-api::Value describe_writes(const store::WriteSummary& writes) {
-  api::Value out = api::Value::object({{"bytes", static_cast<std::int64_t>(writes.bytes)}});
-  if (has_daily_estimate(writes)) out.set("bytesPerDay", static_cast<std::int64_t>(writes.per_day));
-  api::Value& records = out.set("records", api::Value::object());
-  for (const auto& [what, bytes] : writes.records)
-    records.set(what, static_cast<std::int64_t>(bytes));
-  return out;
-}
-
-void print_writes(const std::string& data_dir) {
-  const auto summary = fetch_write_summary(data_dir);
-  if (!summary) {
-    print_out("\nNo server is running on {}, so disk write statistics are unavailable.\n",
-              data_dir);
-    return;
-  }
-  constexpr std::size_t kMaxRows = 8;
-  const store::WriteSummary& writes = *summary;
-  print_out("\nThe server has written {} to its database since it started",
-            format_bytes(writes.bytes));
-  if (has_daily_estimate(writes)) {
-    print_out("; at this rate {} a day.\n", format_bytes(writes.per_day));
-  } else {
-    print_out(". A daily estimate is available after one hour.\n");
-  }
-  std::uint64_t rest = 0;
-  for (std::size_t i = 0; i < writes.records.size(); ++i) {
-    const auto& [what, bytes] = writes.records[i];
-    if (i < kMaxRows) print_out("  {:<40} {}\n", what, format_bytes(bytes));
-    if (i >= kMaxRows) rest += bytes;
-  }
-  if (rest > 0) print_out("  {:<40} {}\n", "other", format_bytes(rest));
 }
 
 struct Requirement {

@@ -11,6 +11,8 @@
 
 namespace skiff::helm {
 
+inline constexpr const char* kHelmController = "helm-controller";
+
 struct HelmSettings {
   std::string job_image;  // default for charts that specify no image
   // Environment of the Jobs: this server's HTTP_PROXY and related variables.

@@ -4,10 +4,12 @@
 //
 // The Job carries hashes of its inputs. When it is no longer current, it is deleted, pod first,
 // and recreated, so that two helm processes never work on one release.
+#include "helm_kinds.hpp"
 #include "helm_plan.hpp"
 #include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "static_charts.hpp"
 
 namespace skiff::helm {
 namespace {

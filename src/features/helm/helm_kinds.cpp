@@ -1,7 +1,12 @@
 // The CRDs of HelmChart and HelmChartConfig, with k3s' names and fields.
-#include "helm_plan.hpp"
+#include "helm_kinds.hpp"
+
+#include "skiff/api/codec.hpp"
 
 namespace skiff::helm {
+
+using api::Value;
+
 namespace {
 
 // The properties that the specs of both kinds have, indented as they are there.

@@ -64,15 +64,4 @@ std::string helm_target_namespace(HelmChart chart);
 // Returns the chart's status. `job` is not set if it has not been created yet.
 api::Document<api::helmv1::HelmChartStatus> helm_status(HelmChart chart, api::batchv1::Job job);
 
-// Charts at https://%{KUBERNETES_API}%/static/, which k3s serves without authentication. Here the
-// Job gets the file as its chartContent.
-bool is_static_chart(HelmChart chart);
-// Returns the archive in base64. `url` is spec.chart of a static chart. Blocks.
-Result<std::string> read_static_chart(const std::string& url, const std::string& static_dir);
-
-// CustomResourceDefinitions of helm.cattle.io/v1: HelmChart, HelmChartConfig.
-std::vector<Value> helm_definitions();
-
-inline constexpr const char* kHelmController = "helm-controller";
-
 }  // namespace skiff::helm

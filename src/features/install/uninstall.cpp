@@ -11,8 +11,8 @@
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/program/daemon/process.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {

@@ -17,7 +17,7 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/shutdown.hpp"
 
 namespace skiff::localcluster {
 namespace {

@@ -29,7 +29,7 @@
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/shutdown.hpp"
 #include "squash_mount.hpp"
 
 namespace skiff::localcluster {

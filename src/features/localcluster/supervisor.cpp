@@ -34,6 +34,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
+#include "skiff/program/daemon/heap_maintenance.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 

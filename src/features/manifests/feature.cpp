@@ -5,8 +5,8 @@
 #include "skiff/features/manifests/preview.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
+#include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/daemon/node_options.hpp"
-#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::manifests {
 namespace {

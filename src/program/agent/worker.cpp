@@ -28,7 +28,7 @@
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/shutdown.hpp"
 #include "skiff/program/daemon/version.hpp"
 
 namespace skiff::agent {

@@ -24,7 +24,7 @@
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/hidden_tokens.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/server/server.hpp"
 

@@ -37,7 +37,6 @@
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
-#include "skiff/program/daemon/process.hpp"
 
 namespace skiff::commands {
 namespace {

@@ -16,7 +16,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/program/daemon/data_dir_lock.hpp"
 
 namespace skiff::daemon {
 namespace {

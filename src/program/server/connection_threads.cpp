@@ -2,8 +2,9 @@
 
 #include <sched.h>
 
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/daemon/process.hpp"
+#include "skiff/lib/base/watchdog.hpp"
 
 namespace skiff::server {
 namespace {

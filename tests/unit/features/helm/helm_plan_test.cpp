@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "helm.hpp"
+#include "helm_kinds.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
