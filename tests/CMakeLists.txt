@@ -78,6 +78,6 @@ foreach(module IN LISTS modules)
 endforeach()
 set_property(TEST unit.controllers unit.store APPEND PROPERTY LABELS long)
 
-foreach(kind integration tidy skips bench budgets fuzz sim)
+foreach(kind integration tidy skips bench fuzz sim)
   add_subdirectory(${kind})
 endforeach()

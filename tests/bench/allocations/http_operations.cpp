@@ -5,7 +5,7 @@
 #include "proxy/forward.hpp"
 #include "support/loop.hpp"
 
-namespace skiff::budgets {
+namespace skiff::allocations {
 namespace {
 
 constexpr std::string_view kRequest =
@@ -86,4 +86,4 @@ void measure_http(Costs& costs) {
   costs.push_back(proxy.measure_requests("http1-request-through-ingress"));
 }
 
-}  // namespace skiff::budgets
+}  // namespace skiff::allocations

@@ -7,7 +7,7 @@
 #include "support/source_path.hpp"
 #include "unit/controlplane/apiserver/cluster.hpp"
 
-namespace skiff::budgets {
+namespace skiff::allocations {
 namespace {
 
 using api::Value;
@@ -104,7 +104,7 @@ class Operations {
       });
     }
     add("apply-pod", [this](int i) {
-      const std::string target = kPods + "/b-" + std::to_string(i) + "?fieldManager=budgets";
+      const std::string target = kPods + "/b-" + std::to_string(i) + "?fieldManager=bench";
       Value pod = object("pod", "b", i);
       request(write("PATCH", target, pod, "application/apply-patch+yaml"))();
       pod.member("metadata").member("labels").set("step", "apply");
@@ -231,4 +231,4 @@ void measure_api(Costs& costs) {
   Operations(costs).scheduling();
 }
 
-}  // namespace skiff::budgets
+}  // namespace skiff::allocations

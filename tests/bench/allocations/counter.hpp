@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-namespace skiff::budgets {
+namespace skiff::allocations {
 
 // The mean for one execution of an operation.
 struct Cost {
@@ -26,4 +26,4 @@ void exclude_openssl();
 void measure_api(Costs& costs);
 void measure_http(Costs& costs);
 
-}  // namespace skiff::budgets
+}  // namespace skiff::allocations

@@ -55,7 +55,7 @@ void* __wrap__ZnwmRKSt9nothrow_t(std::size_t size, const std::nothrow_t& /*tag*/
 }
 }
 
-namespace skiff::budgets {
+namespace skiff::allocations {
 
 Cost measure(std::string operation, const std::function<std::function<void()>(int)>& prepare) {
   constexpr int kWarmUp = 10, kCounted = 100;
@@ -80,4 +80,4 @@ void exclude_openssl() {
   SKIFF_ASSERT(replaced == 1, "OpenSSL has already allocated memory");
 }
 
-}  // namespace skiff::budgets
+}  // namespace skiff::allocations
