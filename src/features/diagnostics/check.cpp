@@ -112,6 +112,9 @@ std::vector<Requirement> check_requirements(const std::string& data_dir,
           {f.what, true, limits.empty() ? "version 2, delegated by systemd" : limits, ""});
       if (!limits.empty()) one.result = Requirement::note;
     }
+    if (rootless && f.what == "capabilities" && f.ok) {
+      one.detail = "granted within the cluster's user namespace";
+    }
     checks.push_back(std::move(one));
   }
   const std::string cri_socket = rootless ? "" : agent::last_runtime_socket(data_dir);

@@ -292,7 +292,9 @@ def test_commands_find_the_current_cluster(dev, api):
         output = dev.skiff("check", ok=False).stdout
         assert output.count("MISS") == 1 and "MISS  user namespaces" in output
     else:
-        assert "meets all requirements" in dev.skiff("check").stdout
+        output = dev.skiff("check").stdout
+        assert "meets all requirements" in output
+    assert "capabilities: granted within the cluster's user namespace" in output
     assert "CIS" in dev.skiff("check security", ok=False).stdout
 
 
