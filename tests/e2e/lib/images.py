@@ -13,6 +13,8 @@ import debian
 import sandbox
 from common import TIMEOUT, http_get, run, wait_for
 
+INDEX = "application/vnd.oci.image.index.v1+json"
+MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 APPLETS = "sh sleep echo cat httpd hostname wget true false env id ls tar stty seq wc test md5sum kill".split()
 
 
@@ -197,9 +199,12 @@ class Registry:
         )
         return digest(manifest.encode())
 
+    def blob_file(self, blob_digest):
+        name = blob_digest.removeprefix("sha256:")
+        return self.directory / "registry/docker/registry/v2/blobs/sha256" / name[:2] / name / "data"
+
     def lose_blob(self, data):
-        name = digest(data).removeprefix("sha256:")
-        (self.directory / "registry/docker/registry/v2/blobs/sha256" / name[:2] / name / "data").unlink()
+        self.blob_file(digest(data)).unlink()
 
     def stop(self):
         self.process.terminate()

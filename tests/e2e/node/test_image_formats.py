@@ -113,6 +113,8 @@ class GatewayHandler(http.server.BaseHTTPRequestHandler):
         else:
             self.respond(307, "Location", f"http://{gateway.upstream}{self.path.removeprefix('/moved')}")
 
+    do_HEAD = do_GET
+
     def respond(self, status, header, value, body=b""):
         self.send_response(status)
         self.send_header(header, value)

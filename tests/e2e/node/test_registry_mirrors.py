@@ -13,13 +13,11 @@ import pytest
 
 import sandbox
 from common import run, sh
-from images import Registry, digest, entry, image_config, layer
+from images import INDEX, MANIFEST, Registry, digest, entry, image_config, layer
 from nodes import Server
 from x509 import new_certificate
 
 HOME = pathlib.Path("/run")
-INDEX = "application/vnd.oci.image.index.v1+json"
-MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 CONFIGURATION = f"""
 mirrors:
   project.test: {{endpoint: ["https://127.0.0.1:5443/v2/project"]}}
@@ -46,7 +44,8 @@ class Gateway(http.server.BaseHTTPRequestHandler):
         self.send_header("Transfer-Encoding", "chunked")  # no Content-Length, Content-Type or Docker-Content-Digest
         self.send_header("Connection", "close")
         self.end_headers()
-        self.wfile.write((b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n")
+        if self.command == "GET":
+            self.wfile.write((b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n")
 
     def do_GET(self):
         self.server.requests.append(self.path)
@@ -80,6 +79,8 @@ class Gateway(http.server.BaseHTTPRequestHandler):
         upstream.request("GET", self.path, headers={"Accept": self.headers["Accept"] or "*/*"})
         response = upstream.getresponse()
         self.respond(response.status, response.read())
+
+    do_HEAD = do_GET
 
 
 class GatewayServer(http.server.ThreadingHTTPServer):

@@ -61,6 +61,29 @@ bool ImageStore::State::may_read_layer(const std::string& diff_id,
                                       pending->second.repository == reader.repository);
 }
 
+static bool is_named_in(const ImageRecord& image, const std::string& repository,
+                        const std::string& default_registry) {
+  const auto matches = [&](const std::string& name) {
+    const auto ref = ImageReference::parse(name);
+    return ref && normalize_reference(*ref, default_registry).name() == repository;
+  };
+  return std::ranges::any_of(image.digests, matches) || std::ranges::any_of(image.tags, matches) ||
+         std::ranges::any_of(image.imported_digests, matches);
+}
+
+bool ImageStore::State::may_identify(const ImageRecord& image, const LayerOrigin& reader) const {
+  return image.access.allows(reader.access.identities()) ||
+         is_named_in(image, reader.repository, options.default_registry);
+}
+
+// Any registry can claim a digest, and one that shows manifests to everyone may still protect its
+// blobs. In both cases, sending the configuration is the proof, which counts against no quota.
+bool ImageStore::State::may_read_configuration(const ImageRecord& image,
+                                               const LayerOrigin& reader) const {
+  return is_named_in(image, reader.repository, options.default_registry) &&
+         (!image.access.is_restricted() || reader.access.is_restricted());
+}
+
 bool ImageStore::State::must_fetch(const std::string& diff_id, const LayerOrigin& reader) const {
   return is_missing(diff_id) || !may_read_layer(diff_id, reader);
 }

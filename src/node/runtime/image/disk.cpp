@@ -154,8 +154,8 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
   }
   const auto present = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& hex : files::list_or_empty(root_ + "/blobs/sha256")) {
-    const auto text = files::read(blob_path(hex), kMaxStoreFileBytes);
-    if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
+    const auto text = read_blob(hex);
+    if (!text || index.images.contains("sha256:" + hex)) continue;
     const auto config = parse_config(*text);
     if (!config || config->diff_ids.empty() || !std::ranges::all_of(config->diff_ids, present)) {
       continue;
@@ -185,6 +185,12 @@ Result<void> ImageDisk::write_index(const std::string& json) const {
     log::warn("runtime", "failed to copy the image index", {{"error", copied.error()}});
   }
   return {};
+}
+
+Result<std::string> ImageDisk::read_blob(const std::string& hex) const {
+  SKIFF_TRY(std::string content, files::read(blob_path(hex), kMaxStoreFileBytes));
+  if (sha256_hex(content) != hex) return invalid(blob_path(hex) + " is damaged");
+  return content;
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {

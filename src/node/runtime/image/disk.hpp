@@ -46,6 +46,8 @@ class ImageDisk {
   // Replaces index.json and its copy durably.
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
+  // Fails if the content does not have that digest.
+  Result<std::string> read_blob(const std::string& hex) const;
 
   // Unpacks into layers/, by way of ingest/. Fails with invalid if the content does not match
   // `diff_id`, or the blob does not match `digest` (unless that is ""). Replaces a damaged copy of

@@ -174,6 +174,7 @@ void ImageIndex::add(ImageRecord record) {
     it->second.replaced = false;
     it->second.layers = record.layers;
     it->second.config = record.config;
+    if (it->second.manifest.empty()) it->second.manifest = record.manifest;
     it->second.access.extend(record.access);
     it->second.digests.merge(record.digests);
     it->second.imported_digests.merge(record.imported_digests);

@@ -257,51 +257,40 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   if (!ref.digest.empty() && sha256_digest_hex(ref.digest).empty()) {
     co_return Error{Code::invalid, "only sha256 image digests are supported"};
   }
-  auto manifest = co_await repository->manifest(tag_or_digest);
-  if (!manifest) {
-    co_return annotate(manifest.error(),
+  const auto resolved = co_await repository->resolve(tag_or_digest);
+  if (!resolved) {
+    co_return annotate(resolved.error(),
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
   }
-  const std::string outer_digest = manifest->digest;
-  SKIFF_CO_TRY(auto parsed, parse_manifest(manifest->document));
-  for (int depth = 0; parsed.index; ++depth) {
-    constexpr int kMaxIndexDepth = 4;
-    if (depth == kMaxIndexDepth) co_return invalid("the image's indexes are nested too deeply");
-    const std::string& arch = options.architecture;
-    const auto* chosen = choose_platform(parsed.manifests, arch);
-    if (chosen == nullptr) {
-      co_return Error{Code::not_found,
-                      fmt::format("no match for platform in manifest: not found (the image has "
-                                  "nothing for linux/{})",
-                                  arch)};
-    }
-    const std::string digest = chosen->digest;
-    manifest = co_await repository->manifest(digest);
-    if (!manifest) co_return manifest.error();
-    SKIFF_CO_TRY(parsed, parse_manifest(manifest->document));
+  // Any request can be the first that needs a credential.
+  const auto reader = [&] { return LayerOrigin{ref.name(), repository->access()}; };
+  SKIFF_CO_TRY(auto manifest, co_await platform_manifest(repository, *resolved, reader()));
+  SKIFF_CO_TRY(auto config, co_await configuration(repository, manifest.config_digest, reader()));
+  SKIFF_CO_TRY(auto config_document, parse_config(config));
+  const std::vector<std::string>& diff_ids = config_document.diff_ids;
+  const auto lease = co_await lease_layers(diff_ids);
+  co_await verify_layers(diff_ids, pull->check);
+  const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader()); };
+  // Only the manifest tells where to get a layer.
+  if (!manifest.source.document && std::ranges::any_of(diff_ids, is_needed)) {
+    SKIFF_CO_TRY(manifest, co_await platform_manifest(repository, manifest.source, std::nullopt));
   }
-  PendingImage pending;
-  auto config = co_await repository->document(parsed.config.digest);
-  if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
-  SKIFF_CO_TRY(auto config_document, parse_config(*config));
-  if (config_document.diff_ids.size() != parsed.layers.size()) {
+  if (manifest.source.document && diff_ids.size() != manifest.layers.size()) {
     co_return invalid(fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
-                                  parsed.layers.size(), config_document.diff_ids.size()));
+                                  manifest.layers.size(), diff_ids.size()));
   }
-  const auto lease = co_await lease_layers(config_document.diff_ids);
-  co_await verify_layers(config_document.diff_ids, pull->check);
   const auto work = std::make_shared<Fetch>(env.executor);
   work->state = self;
   work->pull = pull;
   work->repository = repository;
-  work->origin = {ref.name(), repository->access()};
+  work->origin = reader();
   pull->progress = {pull->progress.ref};
   std::set<std::string> seen;
-  for (std::size_t i = 0; i < parsed.layers.size(); ++i) {
-    const auto& id = config_document.diff_ids[i];
-    if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
-    work->pending_layers.emplace_back(parsed.layers[i], id);
-    pull->progress.total += parsed.layers[i].size;
+  for (std::size_t i = 0; i < manifest.layers.size(); ++i) {
+    const auto& id = diff_ids[i];
+    if (!seen.insert(id).second || !is_needed(id)) continue;
+    work->pending_layers.emplace_back(manifest.layers[i], id);
+    pull->progress.total += manifest.layers[i].size;
   }
   const std::size_t workers =
       std::min(work->pending_layers.size(), std::max<std::size_t>(1, options.parallel_layers));
@@ -310,13 +299,14 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   while (work->running != 0) co_await work->progress.wait();
   if (work->error) co_return *work->error;
 
+  PendingImage pending;
   pending.access = repository->access();
-  pending.config = std::move(*config);
-  pending.manifest = std::move(manifest->document);
+  pending.config = std::move(config);
+  pending.manifest = manifest.source.document.value_or("");
   pending.parsed = std::move(config_document);
   // With a digest the tag was not resolved, so it may name another image.
   if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
-  pending.digests.push_back(ref.name() + "@" + outer_digest);
+  pending.digests.push_back(ref.name() + "@" + resolved->digest);
   co_return co_await add_image(std::move(pending));
 }
 

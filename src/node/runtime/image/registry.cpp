@@ -170,14 +170,18 @@ ImageAccess Repository::access() const {
   return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
 }
 
-Task<Result<Repository::Response>> Repository::send(std::string url, http::Headers headers) {
+Task<Result<Repository::Response>> Repository::send(http::Method method, std::string url,
+                                                    http::Headers headers) {
   http::ClientRequest request;
+  request.method = method;
   request.url = url;
   request.headers = std::move(headers);
   request.timeout = kResponseTimeout;
   http::allow_proxy(request);
   auto stream = co_await http_.stream(std::move(request));
-  if (!stream) co_return request_error(stream.error(), "Get", url);
+  if (!stream) {
+    co_return request_error(stream.error(), method == http::Method::head ? "Head" : "Get", url);
+  }
   Response response{std::move(*stream), std::move(url)};
   co_return std::move(response);
 }
@@ -196,14 +200,14 @@ Task<Result<void>> Repository::choose_scheme() {
     co_return Result<void>{};
   }
   http::Headers none;
-  SKIFF_CO_TRY(auto response, co_await send(plain + "/v2/", std::move(none)));
+  SKIFF_CO_TRY(auto response, co_await send(http::Method::get, plain + "/v2/", std::move(none)));
   // A TLS server answers a plain request with 400, if at all.
   base_ = response.stream->status() == 400 ? secure : plain;
   co_return Result<void>{};
 }
 
-Task<Result<Repository::Response>> Repository::get(std::string path, std::string accept,
-                                                   std::uint64_t offset) {
+Task<Result<Repository::Response>> Repository::request(http::Method method, std::string path,
+                                                       std::string accept, std::uint64_t offset) {
   if (base_.empty()) {
     SKIFF_CO_CHECK(co_await choose_scheme());
   }
@@ -217,7 +221,7 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     if (!accept.empty()) headers.add("Accept", accept);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
     const bool had_authorization = !authorization_.empty();
-    SKIFF_CO_TRY(auto response, co_await follow(url, std::move(headers)));
+    SKIFF_CO_TRY(auto response, co_await follow(method, url, std::move(headers)));
     // A challenge names where credentials are sent, so only the registry's own is answered here.
     if (response.stream->status() != 401 || !http::same_origin(response.url, base_)) {
       accepted_ = accepted_ || had_authorization;
@@ -243,23 +247,24 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
   }
 }
 
-Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
+Task<Result<Repository::Response>> Repository::send_authorized(http::Method method, std::string url,
                                                                http::Headers headers) {
   const bool is_registry = http::same_origin(url, base_);
   if (is_registry && !authorization_.empty()) headers.add("Authorization", authorization_);
-  auto response = co_await send(url, headers);
+  auto response = co_await send(method, url, headers);
   if (is_registry || !response || response->stream->status() != 401) co_return std::move(response);
   const auto challenge = best_challenge(response->stream->headers());
   if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
   SKIFF_CO_TRY(auto token, co_await fetch_token(*challenge, anonymous));
   headers.add("Authorization", "Bearer " + token);
-  co_return co_await send(url, std::move(headers));
+  co_return co_await send(method, url, std::move(headers));
 }
 
-Task<Result<Repository::Response>> Repository::follow(std::string url, http::Headers headers) {
+Task<Result<Repository::Response>> Repository::follow(http::Method method, std::string url,
+                                                      http::Headers headers) {
   for (int hops = 0;; ++hops) {
-    auto response = co_await send_authorized(url, headers);
+    auto response = co_await send_authorized(method, url, headers);
     if (!response || !is_redirect(response->stream->status())) co_return std::move(response);
     SKIFF_CO_TRY(url, redirect_target(url, response->stream->headers(), hops));
   }
@@ -358,8 +363,49 @@ Task<Error> Repository::response_error(Response response, std::string what) {
                               http::reason_of(status), reported.empty() ? "" : ": " + reported)};
 }
 
+Task<Result<Repository::Response>> Repository::request_document(http::Method method,
+                                                                std::string path,
+                                                                std::string accept) {
+  constexpr int kMaxAttempts = 5;  // without a pause, as in containerd
+  for (int attempt = 1, previous = 0;; ++attempt) {
+    SKIFF_CO_TRY(auto response, co_await request(method, path, accept, 0));
+    const int status = response.stream->status();
+    // After a mirror's server error, the next endpoint is tried instead.
+    const bool server_error = status == 500 || status == 503 || status == 504;
+    const bool transient = status == 408 || status == 429 ||
+                           (server_error && status != previous && settings_.mirrored.empty());
+    if (!transient || attempt == kMaxAttempts) co_return std::move(response);
+    previous = status;
+  }
+}
+
+Task<Result<Repository::Manifest>> Repository::resolve(std::string tag_or_digest) {
+  SKIFF_CO_TRY(auto response,
+               co_await request_document(http::Method::head, "manifests/" + tag_or_digest,
+                                         std::string(kManifestTypes)));
+  const int status = response.stream->status();
+  if (status == 405 || status == 501) co_return co_await manifest(tag_or_digest);
+  if (status == 403) {
+    // Only the response to a GET has the registry's explanation.
+    const auto explained = co_await manifest(tag_or_digest);
+    if (!explained && explained.error().code == Code::unauthorized) co_return explained.error();
+  }
+  if (status / 100 != 2) {
+    co_return co_await response_error(std::move(response), "manifests " + tag_or_digest);
+  }
+  const std::string digest(response.stream->headers().get("Docker-Content-Digest"));
+  (void)co_await response.stream->read();  // the end, which frees the connection for reuse
+  if (!sha256_digest_hex(tag_or_digest).empty()) co_return Manifest{std::nullopt, tag_or_digest};
+  if (!sha256_digest_hex(digest).empty()) co_return Manifest{std::nullopt, digest};
+  if (digest.empty() || digest.starts_with("sha384:") || digest.starts_with("sha512:")) {
+    co_return co_await manifest(tag_or_digest);
+  }
+  co_return invalid("the registry's Docker-Content-Digest header is not a valid digest");
+}
+
 Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_digest) {
-  auto response = co_await get("manifests/" + tag_or_digest, std::string(kManifestTypes), 0);
+  auto response = co_await request_document(http::Method::get, "manifests/" + tag_or_digest,
+                                            std::string(kManifestTypes));
   if (!response) co_return response.error();
   if (response->stream->status() != 200) {
     co_return co_await response_error(std::move(*response), "manifests " + tag_or_digest);
@@ -367,7 +413,7 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
   auto body = co_await response->stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read the manifest");
   Manifest m{std::move(*body), ""};
-  m.digest = "sha256:" + sha256_hex(m.document);
+  m.digest = "sha256:" + sha256_hex(*m.document);
   if (!sha256_digest_hex(tag_or_digest).empty() && m.digest != tag_or_digest) {
     co_return Error{Code::invalid, fmt::format("the registry sent a manifest with the digest {} "
                                                "for {}",
@@ -377,7 +423,7 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
 }
 
 Task<Result<std::string>> Repository::document(std::string digest) {
-  SKIFF_CO_TRY(auto response, co_await get("blobs/" + digest, "", 0));
+  SKIFF_CO_TRY(auto response, co_await request_document(http::Method::get, "blobs/" + digest, ""));
   if (response.stream->status() != 200) {
     co_return co_await response_error(std::move(response), "blobs " + digest);
   }
@@ -392,7 +438,7 @@ Task<Result<std::string>> Repository::document(std::string digest) {
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string digest,
                                                                      std::uint64_t offset) {
-  SKIFF_CO_TRY(auto response, co_await get("blobs/" + digest, "", offset));
+  SKIFF_CO_TRY(auto response, co_await request(http::Method::get, "blobs/" + digest, "", offset));
   const int status = response.stream->status();
   // 416: the download may already be complete, which the digest check verifies.
   if (status != 200 && status != 206 && status != 416) {
@@ -407,7 +453,8 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Cl
   Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
   http::Headers headers;
   if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-  SKIFF_CO_TRY(auto response, co_await anonymous.follow(std::move(url), std::move(headers)));
+  SKIFF_CO_TRY(auto response,
+               co_await anonymous.follow(http::Method::get, std::move(url), std::move(headers)));
   const int status = response.stream->status();
   if (status == 200 || status == 206 || status == 416) co_return std::move(response.stream);
   // Without the body, which could show a pod's author a response from the node's network.

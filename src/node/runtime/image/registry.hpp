@@ -29,20 +29,23 @@ bool is_loopback_registry(std::string_view registry);
 // host"). Pure.
 Error request_error(Error error, std::string_view method, std::string_view url);
 
-// Use only on the node's strand; one request at a time, or several once manifest() has been
+// Use only on the node's strand; one request at a time, or several once resolve() has been
 // answered.
 class Repository {
  public:
   struct Manifest {
-    std::string document;
-    std::string digest;  // "sha256:..."
+    std::optional<std::string> document;  // unless only the digest is known
+    std::string digest;                   // "sha256:..."
   };
 
   // `ref.registry` is set. `auths` are tried in order; without any, anonymously.
   Repository(http::Client& http, ImageReference ref, std::vector<RegistryAuth> auths,
              RegistrySettings settings, std::size_t document_bytes);
 
-  // By tag or digest; a digest is checked. Errors: not_found, unauthorized, unavailable.
+  // Asks for a manifest's digest with HEAD, and downloads it only if the registry cannot answer
+  // that. Errors: not_found, unauthorized, too_many_requests, unavailable, invalid.
+  Task<Result<Manifest>> resolve(std::string tag_or_digest);
+  // Downloads it, with the same errors. A digest is checked.
   Task<Result<Manifest>> manifest(std::string tag_or_digest);
   // Fetches a small blob and verifies its digest.
   Task<Result<std::string>> document(std::string digest);
@@ -62,13 +65,18 @@ class Repository {
     std::unique_ptr<http::ResponseStream> stream;
     std::string url;
   };
-  // Sends a GET with the current authorization, answers challenges and follows redirects.
-  Task<Result<Response>> get(std::string path, std::string accept, std::uint64_t offset);
-  Task<Result<Response>> follow(std::string url, http::Headers headers);
+  // As request(), but repeats it after a transient status. Layers have their own retries.
+  Task<Result<Response>> request_document(http::Method method, std::string path,
+                                          std::string accept);
+  // Sends a request with the current authorization, answers challenges and follows redirects.
+  Task<Result<Response>> request(http::Method method, std::string path, std::string accept,
+                                 std::uint64_t offset);
+  Task<Result<Response>> follow(http::Method method, std::string url, http::Headers headers);
   // The registry's authorization goes to the registry's origin only. Any other origin that asks
   // for a token gets an anonymous one from its own token service.
-  Task<Result<Response>> send_authorized(std::string url, http::Headers headers);
-  Task<Result<Response>> send(std::string url, http::Headers headers);
+  Task<Result<Response>> send_authorized(http::Method method, std::string url,
+                                         http::Headers headers);
+  Task<Result<Response>> send(http::Method method, std::string url, http::Headers headers);
   Task<Result<void>> choose_scheme();
   Task<Result<void>> authorize(Challenge challenge);
   Task<Result<std::string>> fetch_token(Challenge challenge, std::optional<RegistryAuth> auth);

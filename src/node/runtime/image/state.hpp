@@ -38,6 +38,14 @@ struct LayerOrigin {
   ImageAccess access;
 };
 
+// The manifest for the node's platform. For an image that the node has, `source` may be only the
+// digest that identified it, and `layers` is then empty.
+struct ImageManifest {
+  Repository::Manifest source;
+  std::string config_digest;
+  std::vector<Descriptor> layers;
+};
+
 // The imported images of a shared store, which a node of a local cluster uses in place.
 struct SharedImages {
   std::string version;  // changes when the store's index does
@@ -102,6 +110,10 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   // the same repository, or of one that the pull's credential may use.
   bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;
   bool must_fetch(const std::string& diff_id, const LayerOrigin& reader) const;
+  // Whether a pull from `reader` may find `image` by a manifest's digest, without that manifest.
+  bool may_identify(const ImageRecord& image, const LayerOrigin& reader) const;
+  // Whether it may also have this node's copy of the configuration.
+  bool may_read_configuration(const ImageRecord& image, const LayerOrigin& reader) const;
   Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
   void record_unpacked(const NewLayer& layer);
 
@@ -113,6 +125,13 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Image>> pull_from(std::shared_ptr<Pull> pull, ImageReference ref, Keyring keyring,
                                 std::optional<Mirror> mirror);
   std::vector<Mirror> mirrors_of(const std::string& registry) const;
+  // Follows indexes from `manifest`. With a `reader`, stops at an image that it may_identify().
+  Task<Result<ImageManifest>> platform_manifest(std::shared_ptr<Repository> repository,
+                                                Repository::Manifest manifest,
+                                                std::optional<LayerOrigin> reader);
+  // From this node if possible, and otherwise from the repository.
+  Task<Result<std::string>> configuration(std::shared_ptr<Repository> repository,
+                                          std::string digest, LayerOrigin reader);
   Task<Result<Image>> fetch(std::shared_ptr<Pull> pull, std::shared_ptr<Repository> repository,
                             ImageReference ref);
 
