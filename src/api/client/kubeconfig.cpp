@@ -137,6 +137,12 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
   SKIFF_TRY(out.tls.ca_pem,
             data_or_file("certificate-authority", cluster.certificate_authority_data(),
                          cluster.certificate_authority(), directory_of("clusters", cluster_name)));
+  // An empty ca_pem would mean the host's CAs.
+  if (out.tls.ca_pem.empty() && !cluster.certificate_authority().empty() &&
+      out.server.starts_with("https://") && !out.tls.insecure_skip_verify) {
+    return bad_request(fmt::format("failed to load the certificate-authority {}: the file is empty",
+                                   cluster.certificate_authority()));
+  }
   SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(),
                         directory_of("users", context.user()), out));
   const auto& ns = context.namespace_();

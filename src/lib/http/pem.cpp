@@ -62,8 +62,4 @@ WallTime time_of(const ASN1_TIME* time) {
   return WallTime(std::chrono::seconds(::timegm(&tm)));
 }
 
-std::time_t to_time_t(WallTime time) noexcept {
-  return std::chrono::duration_cast<std::chrono::seconds>(time.time_since_epoch()).count();
-}
-
 }  // namespace skiff::http

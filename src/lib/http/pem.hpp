@@ -30,6 +30,5 @@ Result<std::vector<X509Ptr>> read_certificates(std::string_view pem);
 Result<PkeyPtr> read_private_key(std::string_view pem);
 
 WallTime time_of(const ASN1_TIME* time);
-std::time_t to_time_t(WallTime time) noexcept;
 
 }  // namespace skiff::http

@@ -12,6 +12,7 @@
 #include <cerrno>
 
 #include "skiff/lib/http/error_reasons.hpp"
+#include "tls_verify.hpp"
 
 namespace skiff::http {
 namespace {
@@ -62,10 +63,9 @@ Error handshake_error(SSL* ssl, int ssl_error) {
     return {Code::unavailable, "the peer does not use TLS", nullptr, kPeerWithoutTls};
   }
   if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
-    const long verify_result = SSL_get_verify_result(ssl);
     ERR_clear_error();
     return {Code::unauthorized, std::string("the server's certificate is not trusted: ") +
-                                    X509_verify_cert_error_string(verify_result)};
+                                    verification_failure(*ssl).value_or("unknown cause")};
   }
   const Code kind = is_certificate_error(reason) ? Code::unauthorized : Code::unavailable;
   return {kind, "TLS handshake: " + tls_error_text()};

@@ -4,12 +4,11 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
-#include <unistd.h>
 
 #include "pem.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
+#include "tls_verify.hpp"
 
 namespace skiff::http {
 namespace {
@@ -19,39 +18,8 @@ constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
 constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for
 
-// Where distributions keep the CAs they trust; the first that exists is used.
-constexpr const char* kSystemRoots[] = {
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-};
-
 Error tls_error(Code code, std::string_view what) {
   return {code, std::string(what) + ": " + tls_error_text()};
-}
-
-// Whether this session's client certificate failed a check; see remember_failure.
-int failure_index() {
-  static const int index = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
-  return index;
-}
-
-// The server admits clients with an untrusted certificate as anonymous, so the verification error
-// is recorded for describe().
-int remember_failure(int ok, X509_STORE_CTX* store) {
-  if (ok == 0) {
-    auto* ssl =
-        static_cast<SSL*>(X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx()));
-    const auto error = static_cast<std::uintptr_t>(X509_STORE_CTX_get_error(store));
-    if (SSL_get_ex_data(ssl, failure_index()) == nullptr) {
-      SSL_set_ex_data(ssl, failure_index(), reinterpret_cast<void*>(error));  // NOLINT
-    }
-    // A ticket would preserve the failure, even if its cause is only a clock that is corrected.
-    SSL_set_num_tickets(ssl, 0);
-  }
-  return 1;
 }
 
 // Set for the sessions of decline_alpn().
@@ -124,44 +92,12 @@ Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTim
   return {};
 }
 
-Result<void> trust(SSL_CTX* context, std::string_view ca_pem) {
-  SKIFF_TRY(const std::vector<X509Ptr> roots, read_certificates(ca_pem));
+// If our own certificate came without its chain, OpenSSL completes it from these CAs.
+void offer_as_own_issuers(SSL_CTX* context, const pki::TrustStore& cas) {
   X509_STORE* store = SSL_CTX_get_cert_store(context);
-  for (const X509Ptr& root : roots) X509_STORE_add_cert(store, root.get());
-  // A CA named by the user is trusted as it is, even where it is itself signed by another.
+  for (X509* ca : cas.native_handles()) X509_STORE_add_cert(store, ca);
   X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
   ERR_clear_error();
-  return {};
-}
-
-// Returns the path of the bundle, or "" if there is none.
-Result<std::string> trust_bundle(SSL_CTX* context) {
-  if (const char* file = ::getenv("SSL_CERT_FILE"); file != nullptr) {
-    if (SSL_CTX_load_verify_file(context, file) == 1) return std::string(file);
-    return tls_error(Code::invalid, "SSL_CERT_FILE names a file that contains no certificates");
-  }
-  for (const char* file : kSystemRoots) {
-    if (::access(file, R_OK) == 0 && SSL_CTX_load_verify_file(context, file) == 1) {
-      return std::string(file);
-    }
-  }
-  SSL_CTX_set_default_verify_paths(context);
-  return std::string();
-}
-
-// As in Go, all files in the directories of SSL_CERT_DIR are trusted in addition to the bundle.
-Result<void> trust_system(SSL_CTX* context) {
-  SKIFF_TRY(const std::string bundle, trust_bundle(context));
-  const char* directories = ::getenv("SSL_CERT_DIR");
-  for (const auto& path : split_nonempty<std::string>(directories ? directories : "", ":")) {
-    // The system's bundle already holds the certificates beside it.
-    if (bundle == kSystemRoots[0] && path == "/etc/ssl/certs") continue;
-    for (const std::string& name : files::list_or_empty(path)) {
-      SSL_CTX_load_verify_file(context, (path + "/" + name).c_str());
-    }
-  }
-  ERR_clear_error();
-  return {};
 }
 
 std::vector<std::string> name_entries(X509_NAME* name, int nid) {
@@ -190,10 +126,6 @@ ClientCertificate client_certificate(X509* x) {
   OPENSSL_free(der);
   c.not_after = time_of(X509_get0_notAfter(x));
   return c;
-}
-
-void set_check_time(SSL* ssl, WallTime when) {
-  X509_VERIFY_PARAM_set_time(SSL_get0_param(ssl), to_time_t(when));
 }
 
 }  // namespace
@@ -225,11 +157,14 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
   SSL_CTX_set_client_hello_cb(context, prefer_x25519, nullptr);
   SSL_CTX_set_alpn_select_cb(context, select_alpn, nullptr);
+  install_verifier(*context);
   if (!options.client_ca_pem.empty()) {
-    SKIFF_CHECK(trust(context, options.client_ca_pem));
-    SKIFF_TRY(const std::vector<X509Ptr> roots, read_certificates(options.client_ca_pem));
-    for (const X509Ptr& root : roots) SSL_CTX_add_client_CA(context, root.get());
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, remember_failure);
+    const auto cas = std::make_shared<pki::TrustStore>();
+    SKIFF_CHECK(cas->add_pem(options.client_ca_pem, pki::TrustStore::IfInvalid::fail));
+    offer_as_own_issuers(context, *cas);
+    for (X509* ca : cas->native_handles()) SSL_CTX_add_client_CA(context, ca);
+    self->trusted_ = cas;
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   }
   SKIFF_CHECK(self->add_names(options));
   return std::shared_ptr<const TlsContext>(std::move(self));
@@ -241,14 +176,19 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
+  // In TLS 1.2, the list also restricts the curve of the server's certificate.
+  SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521");
   if (!options.identity.empty()) {
     SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
   }
   self->expected_name_ = options.server_name;
-  self->verify_ = !options.insecure_skip_verify;
-  if (self->verify_) {
-    if (options.ca_pem.empty() || options.trust_system_too) SKIFF_CHECK(trust_system(context));
-    if (!options.ca_pem.empty()) SKIFF_CHECK(trust(context, options.ca_pem));
+  if (!options.insecure_skip_verify) {
+    const auto cas = std::make_shared<pki::TrustStore>();
+    if (!options.ca_pem.empty()) SKIFF_CHECK(cas->add_pem(options.ca_pem));
+    offer_as_own_issuers(context, *cas);
+    if (options.ca_pem.empty() || options.trust_system_too) SKIFF_CHECK(cas->add_system());
+    self->trusted_ = cas;
+    install_verifier(*context);
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   }
   SSL_CTX_set_alpn_protos(context, kClientAlpn, sizeof kClientAlpn - 1);
@@ -274,7 +214,7 @@ SslPtr TlsContext::server_session(WallTime now) const {
   SslPtr ssl(SSL_new(context_));
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_accept_state(ssl.get());
-  set_check_time(ssl.get(), check_time(now));
+  if (trusted_) expect_peer(*ssl, trusted_, {check_time(now), pki::Purpose::client});
   return ssl;
 }
 
@@ -284,16 +224,10 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
   const std::string& name = expected_name_.empty() ? host : expected_name_;
-  const bool address = is_numeric(name);
-  if (!address) SSL_set_tlsext_host_name(ssl.get(), name.c_str());
-  if (verify_) {
-    X509_VERIFY_PARAM* param = SSL_get0_param(ssl.get());
-    X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    const int ok = address ? X509_VERIFY_PARAM_set1_ip_asc(param, name.c_str())
-                           : X509_VERIFY_PARAM_set1_host(param, name.c_str(), name.size());
-    if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is not a valid TLS server name"};
-    set_check_time(ssl.get(), check_time(now));
-  }
+  // SNI has no trailing dot (RFC 6066 section 3), and Go's servers refuse one.
+  const std::string sni = name.substr(0, name.find_last_not_of('.') + 1);
+  if (!is_numeric(name)) SSL_set_tlsext_host_name(ssl.get(), sni.c_str());
+  if (trusted_) expect_peer(*ssl, trusted_, {check_time(now), pki::Purpose::server, name});
   if (port != 0) resume(*ssl, fmt::format("{}:{}", host, port), check_time(now));
   return ssl;
 }
@@ -303,19 +237,15 @@ void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info)
   if (!certificate_requests_.empty()) return describe_requested_certificate(ssl, info);
   X509* peer = SSL_get0_peer_certificate(&ssl);
   if (peer == nullptr) return;
-  auto failure = static_cast<long>(
-      reinterpret_cast<std::uintptr_t>(SSL_get_ex_data(&ssl, failure_index())));  // NOLINT
-  if (failure == X509_V_OK) failure = SSL_get_verify_result(&ssl);
+  std::optional<std::string> failure = verification_failure(ssl);
   ClientCertificate certificate = client_certificate(peer);
   // A resumed session carries the verification result of its first handshake, but the certificate
   // may have expired since.
-  if (failure == X509_V_OK && certificate.not_after < check_time(now)) {
-    failure = X509_V_ERR_CERT_HAS_EXPIRED;
-  }
-  if (failure == X509_V_OK) {
+  if (!failure && certificate.not_after < check_time(now)) failure = "certificate has expired";
+  if (!failure) {
     info.client_certificate = std::move(certificate);
   } else {
-    info.client_certificate_error = X509_verify_cert_error_string(failure);
+    info.client_certificate_error = std::move(*failure);
   }
 }
 

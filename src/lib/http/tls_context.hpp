@@ -11,6 +11,7 @@
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/http/message.hpp"
 #include "skiff/lib/http/tls.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 
 struct ssl_st;
 struct ssl_ctx_st;
@@ -69,7 +70,7 @@ class TlsContext {
   std::shared_ptr<SessionCache> sessions_;  // of a client
   WallTime not_before_{};                   // our own certificate's start
   std::string expected_name_;
-  bool verify_ = true;
+  std::shared_ptr<const pki::TrustStore> trusted_;  // null if peers are not verified
 };
 
 // The SNI name, in lower case, of the ClientHello that `bytes` start with. It is "" if there is

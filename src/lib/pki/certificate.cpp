@@ -1,22 +1,15 @@
-// Parses certificates and signing requests, and verifies chains.
+// Parses certificates and signing requests.
 #include "skiff/lib/pki/certificate.hpp"
 
 #include <arpa/inet.h>
 #include <openssl/pem.h>
 
 #include "openssl.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 #include "x509.hpp"
 
 namespace skiff::pki {
 namespace {
-
-using StorePtr = std::unique_ptr<X509_STORE, OpensslFree<X509_STORE_free>>;
-using StoreCtxPtr = std::unique_ptr<X509_STORE_CTX, OpensslFree<X509_STORE_CTX_free>>;
-
-struct StackFree {
-  void operator()(STACK_OF(X509) * stack) const noexcept { sk_X509_pop_free(stack, X509_free); }
-};
-using StackPtr = std::unique_ptr<STACK_OF(X509), StackFree>;
 
 // OpenSSL parses a certificate even if it cannot decode the key in it.
 bool is_readable(const X509Ptr& x509) { return x509 && X509_get0_pubkey(x509.get()) != nullptr; }
@@ -63,11 +56,6 @@ Subject subject_of(const X509_NAME* name) {
   return {common_name_of(name), entries(name, NID_organizationName)};
 }
 
-std::string string_of(const ASN1_STRING* text) {
-  return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
-          static_cast<std::size_t>(ASN1_STRING_length(text))};
-}
-
 std::string address_of(const ASN1_OCTET_STRING* bytes) {
   const int size = ASN1_STRING_length(bytes);
   if (size != 4 && size != 16) return "";
@@ -92,19 +80,12 @@ std::vector<std::string> alternative_names(X509* x509, int type) {
   return names ? names_of(names.get(), type) : std::vector<std::string>();
 }
 
-int purpose_number(Purpose purpose) {
-  switch (purpose) {
-    case Purpose::server:
-      return X509_PURPOSE_SSL_SERVER;
-    case Purpose::client:
-      return X509_PURPOSE_SSL_CLIENT;
-    case Purpose::any:
-      break;
-  }
-  return X509_PURPOSE_ANY;
-}
-
 }  // namespace
+
+std::string string_of(const ASN1_STRING* text) {
+  return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
+          static_cast<std::size_t>(ASN1_STRING_length(text))};
+}
 
 WallTime time_of(const ASN1_TIME* time) {
   std::tm tm{};
@@ -239,31 +220,15 @@ Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {
 
 Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, WallTime when,
                           Purpose purpose, int max_depth) {
-  std::vector<X509Ptr> chain = read_all(chain_pem);
-  const std::vector<X509Ptr> roots = read_all(ca_pem);
+  // Read as by Certificate::from_pem(), so that callers use the leaf that was verified.
+  const std::vector<X509Ptr> chain = read_all(chain_pem);
   if (chain.empty()) return no_certificate("the chain");
-  if (roots.empty()) return no_certificate("the CA file");
-  const StorePtr store(X509_STORE_new());
-  for (const X509Ptr& root : roots) X509_STORE_add_cert(store.get(), root.get());
-  const StackPtr intermediates(sk_X509_new_null());
-  for (std::size_t i = 1; i < chain.size(); ++i) {
-    sk_X509_push(intermediates.get(), chain[i].release());
-  }
-  const StoreCtxPtr context(X509_STORE_CTX_new());
-  ensure_openssl(X509_STORE_CTX_init(context.get(), store.get(), chain.front().get(),
-                                     intermediates.get()) == 1,
-                 "verify a chain");
-  X509_VERIFY_PARAM* param = X509_STORE_CTX_get0_param(context.get());
-  X509_VERIFY_PARAM_set_time(param, to_time_t(when));
-  X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
-  X509_VERIFY_PARAM_set_depth(param, max_depth);
-  if (purpose != Purpose::any) X509_VERIFY_PARAM_set_purpose(param, purpose_number(purpose));
-  const bool valid = X509_verify_cert(context.get()) == 1;
-  ERR_clear_error();
-  if (valid) return {};
-  return Error{Code::unauthorized,
-               std::string("certificate verification failed: ") +
-                   X509_verify_cert_error_string(X509_STORE_CTX_get_error(context.get()))};
+  TrustStore trusted;
+  SKIFF_CHECK(trusted.add_pem(ca_pem));
+  std::vector<X509*> handles;
+  for (const X509Ptr& x509 : chain) handles.push_back(x509.get());
+  const VerifyOptions options{when, purpose, std::nullopt, static_cast<std::size_t>(max_depth)};
+  return annotate(trusted.verify(handles, options), "certificate verification failed");
 }
 
 }  // namespace skiff::pki

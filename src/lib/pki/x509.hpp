@@ -13,6 +13,7 @@ inline constexpr int kSubjectAttributes[] = {
     NID_postalCode,  NID_organizationName,    NID_organizationalUnitName, NID_commonName,
     NID_serialNumber};
 
+std::string string_of(const ASN1_STRING* text);
 WallTime time_of(const ASN1_TIME* time);
 std::time_t to_time_t(WallTime time);
 Certificate to_certificate(X509Ptr x509);

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 #include "skiff/program/agent/server_list.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -69,9 +70,16 @@ std::string kubeconfig_of(const ClusterAccess& access) {
   return api::to_yaml(out);
 }
 
+// The CAs that a connection with this bundle trusts.
+Result<std::vector<Certificate>> trusted_in(const std::string& pem) {
+  pki::TrustStore cas;
+  SKIFF_CHECK(cas.add_pem(pem));
+  return cas.certificates();
+}
+
 Result<void> check_access(const ClusterAccess& access) {
   if (!access.server.starts_with("https://") || access.tls.insecure_skip_verify ||
-      !Certificate::all_from_pem(access.tls.ca_pem)) {
+      !trusted_in(access.tls.ca_pem)) {
     return bad_request(
         "expected an https:// server with a certificate-authority, and no "
         "insecure-skip-tls-verify");
@@ -101,8 +109,8 @@ bool replaces(const Certificate& offered, const Certificate& current, WallTime n
 
 // A renewed CA certificate keeps its key, and a rotation passes through a bundle with both CAs.
 bool share_a_ca(const std::string& one_pem, const std::string& other_pem) {
-  const auto one = Certificate::all_from_pem(one_pem);
-  const auto other = Certificate::all_from_pem(other_pem);
+  const auto one = trusted_in(one_pem);
+  const auto other = trusted_in(other_pem);
   if (!one || !other) return false;
   const auto key_id = [](const Certificate& c) { return c.public_key().id(); };
   return std::ranges::find_first_of(*one, *other, {}, key_id, key_id) != one->end();
@@ -114,14 +122,20 @@ Result<std::string> client_ca_of(const ClusterAccess& access, const std::string&
                                  WallTime now) {
   if (!file.empty()) {
     const Result<std::string> pem = files::read(file);
-    const auto parsed = pem ? Certificate::all_from_pem(*pem) : pem.error();
+    const auto parsed =
+        pem ? pki::TrustStore().add_pem(*pem, pki::TrustStore::IfInvalid::fail) : pem.error();
     if (!parsed) return annotate(parsed.error(), "--client-ca-file");
     return pem;
   }
   const std::string& chain = access.tls.identity.certificate_pem;
   SKIFF_TRY(const Certificate own, Certificate::from_pem(chain));
   const WallTime when = std::max(own.not_before(), std::min<WallTime>(now, own.not_after() - 1s));
-  if (pki::verify_chain(chain, access.tls.ca_pem, when)) return access.tls.ca_pem;
+  if (pki::verify_chain(chain, access.tls.ca_pem, when)) {
+    SKIFF_TRY(const auto cas, trusted_in(access.tls.ca_pem));
+    std::string pem;
+    for (const Certificate& ca : cas) pem += ca.to_pem();
+    return pem;
+  }
   return bad_request(
       "the CA in --kubeconfig has not issued the node's certificate; set --client-ca-file to the "
       "cluster's client CA");

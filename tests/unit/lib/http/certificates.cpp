@@ -1,4 +1,4 @@
-// Test certificates, created here because the http module does not depend on pki.
+// Test certificates, also of kinds that pki does not issue.
 #include <openssl/bio.h>
 #include <openssl/ec.h>
 #include <openssl/evp.h>

@@ -116,7 +116,7 @@ TEST_CASE("client certificates: known, unknown, expired, none") {
         {identity(make_leaf(ca.trusted, named("admin", "system:masters"))), 200,
          "admin/system:masters TLSv1.3"},
         {identity(make_leaf(ca.stranger, named("admin", "system:masters"))), 401,
-         "nobody unable to"},
+         "nobody certificate signed by unknown authority"},
         {identity(make_leaf(ca.trusted, expired)), 401, "nobody certificate has expired"},
         {{}, 401, "nobody "},
     };
