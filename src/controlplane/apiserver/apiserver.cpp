@@ -114,6 +114,10 @@ void ApiServer::set_kubelet_tls(http::TlsClientOptions tls) {
   state_->kubelets.set_tls(std::move(tls));
 }
 
+std::vector<std::string> ApiServer::failing_webhooks() {
+  return state_->admission.failing_webhooks();
+}
+
 void ApiServer::set_ready(bool ready) noexcept { state_->health.set_ready(ready); }
 
 http::Response ApiServer::format_rejection(const http::Rejection& rejection) {

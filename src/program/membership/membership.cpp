@@ -58,15 +58,22 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
   return tls;
 }
 
-Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
-                                        Duration timeout) {
+Task<Result<api::Value>> peer_status_document(Env env, const Identity* identity,
+                                              std::string address, Duration timeout) {
   http::Client client(env,
                       http::ClientOptions{.tls = peer_tls(*identity), .connect_timeout = timeout});
   SKIFF_CO_TRY(const auto response,
                co_await client.request(
                    {.url = address + "/skiff/v1/status?local=true", .timeout = timeout}));
-  if (response.status == 200) co_return api::parse_record<ClusterStatus>(response.body);
+  if (response.status == 200) co_return api::parse_json(response.body);
   co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
+}
+
+Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
+                                        Duration timeout) {
+  SKIFF_CO_TRY(const api::Value document,
+               co_await peer_status_document(env, identity, std::move(address), timeout));
+  co_return api::decode_record<ClusterStatus>(document);
 }
 
 Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }

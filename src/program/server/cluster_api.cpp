@@ -56,14 +56,22 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
   return out;
 }
 
-// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
-Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
-                            cmdutil::ClusterStatus* status) {
+// Adds to `status` the "clusterWarnings" of its other healthy servers, and a warning for each of
+// them whose "settings" differ from its own.
+Task<void> add_peer_warnings(Env env, std::string own_name, const membership::Identity* identity,
+                             cmdutil::ClusterStatus* status) {
   for (const cmdutil::ServerStatus& server : status->servers) {
     if (server.name == own_name || !server.healthy) continue;
-    const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
-    if (!theirs || theirs->settings.is_null()) continue;
-    const auto names = differing_settings(status->settings, theirs->settings);
+    const auto theirs =
+        co_await membership::peer_status_document(env, identity, server.address, 2s);
+    if (!theirs) continue;
+    if (const auto listed =
+            api::decode_record<cmdutil::StatusWarnings>((*theirs)["clusterWarnings"])) {
+      status->warnings.insert(status->warnings.end(), listed->begin(), listed->end());
+    }
+    const api::Value& settings = (*theirs)["settings"];
+    if (settings.is_null()) continue;
+    const auto names = differing_settings(status->settings, settings);
     if (names.empty()) continue;
     status->warnings.push_back(
         {fmt::format("servers {} and {} differ in {}", own_name, server.name,
@@ -268,7 +276,7 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   cmdutil::ClusterStatus out = co_await servers(local);
   if (!local && membership_.shared()) co_await measure_readiness(&out);
   out.settings = common_settings(options_, feature_gates_, identity_);
-  if (!local) co_await compare_settings(env_, options_.node_name, &identity_, &out);
+  if (!local) co_await add_peer_warnings(env_, options_.node_name, &identity_, &out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(
         "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",

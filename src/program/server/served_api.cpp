@@ -88,6 +88,19 @@ Result<apiserver::Options> api_options_of(const ApiInputs& in,
   return o;
 }
 
+// Other servers repeat "clusterWarnings": only the server that made a call knows that it failed.
+void add_webhook_warnings(apiserver::ApiServer& server, const std::string& name,
+                          api::Value& status) {
+  for (const std::string& failure : server.failing_webhooks()) {
+    const cmdutil::StatusWarning warning{fmt::format("server {}: {}", name, failure),
+                                         "check the webhook's pods, Service and caBundle; the next "
+                                         "successful call ends this warning"};
+    for (const char* list : {"warnings", "clusterWarnings"}) {
+      status.member(list).push_back(api::encode_record(warning));
+    }
+  }
+}
+
 void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer& tunnels) {
   const Env env = served.context.env;
   const membership::Identity& identity = served.context.identity;
@@ -111,18 +124,19 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
   for (const char* path : {"/flagz", "/statusz"}) served.server.mount(path, &zpages);
   mux.mount("/", &served.server);
 
-  served.cluster.extend_status(
-      [in, env, &identity, &tokens, &tunnels](api::Value* status) -> Task<void> {
-        cmdutil::StatusWarnings out = in.supervision.warnings();
-        co_await in.append_node_warnings(&out);
-        tokens.append_warnings(out);
-        agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
-        for (const auto& warning : out)
-          status->member("warnings").push_back(api::encode_record(warning));
-        status->erase("tunnels");
-        for (const auto& [node, source] : tunnels.sources())
-          status->member("tunnels").set(node, source);
-      });
+  served.cluster.extend_status([in, env, &identity, &tokens, &tunnels,
+                                &server = served.server](api::Value* status) -> Task<void> {
+    cmdutil::StatusWarnings out = in.supervision.warnings();
+    co_await in.append_node_warnings(&out);
+    tokens.append_warnings(out);
+    agent::append_ca_expiry(identity.ca_pem, env.clock->wall(), out);
+    for (const auto& warning : out)
+      status->member("warnings").push_back(api::encode_record(warning));
+    add_webhook_warnings(server, in.options.node.node_name, *status);
+    status->erase("tunnels");
+    for (const auto& [node, source] : tunnels.sources())
+      status->member("tunnels").set(node, source);
+  });
 }
 
 }  // namespace

@@ -76,16 +76,17 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Webhook(http.server.ThreadingHTTPServer):
-    """Answers JSON requests on loopback with respond(path, request), and keeps them in `requests`."""
+    """Answers JSON requests on loopback with respond(path, request), and keeps them in `requests`.
+    Serves STEM.crt, or a new certificate."""
 
     request_queue_size = 128
 
-    def __init__(self, respond, scheme="https"):
+    def __init__(self, respond, scheme="https", stem=None):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.respond, self.requests, self.url = respond, [], f"{scheme}://127.0.0.1:{self.server_port}"
         self.certificate = None
         if scheme == "https":
-            stem = new_certificate(
+            stem = stem or new_certificate(
                 sandbox.directory() / "hook", "/CN=hook", "-addext", "subjectAltName=IP:127.0.0.1", key=RSA_KEY
             )
             self.certificate, self.key = stem.with_suffix(".crt"), stem.with_suffix(".key")
@@ -109,11 +110,11 @@ class Webhook(http.server.ThreadingHTTPServer):
         }
 
 
-def admission_webhook(decide):
+def admission_webhook(decide, stem=None):
     """decide(path, request) returns the fields of the response, which allows by default. Also serves conversions."""
 
     def respond(path, review):
         response = {"uid": review["request"]["uid"], "allowed": True, **decide(path, review["request"])}
         return {**review, "request": None, "response": response}
 
-    return Webhook(respond)
+    return Webhook(respond, stem=stem)

@@ -166,6 +166,10 @@ class ApiServer final : public http::Handler {
   // From now on, the kubelet of Options::own_node is reached through `connector`, without TLS.
   void set_own_kubelet(http::Connector connector);
 
+  // A sentence, with the name and the cause, for each configured admission or conversion webhook
+  // whose last call from this server failed within the last hour. A denial is not a failure.
+  std::vector<std::string> failing_webhooks();
+
   // Sets whether /readyz reports ok. Call with false before shutting down.
   void set_ready(bool ready = true) noexcept;
 

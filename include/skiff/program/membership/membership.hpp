@@ -36,6 +36,9 @@ http::TlsClientOptions peer_tls(const Identity& identity);
 // task.
 Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
                                         Duration timeout);
+// The same, including the members that ClusterStatus does not have.
+Task<Result<api::Value>> peer_status_document(Env env, const Identity* identity,
+                                              std::string address, Duration timeout);
 
 // This server's current term as the leader. Call end() when the components that write under it are
 // told to stop, so that a write of theirs cannot pass under a later term of the same server.

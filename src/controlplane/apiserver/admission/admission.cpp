@@ -6,8 +6,10 @@
 #include "admission/pod_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/controlplane/apiserver/extensions.hpp"
@@ -307,6 +309,20 @@ Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view
   const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
   if (result.allowed()) co_return Result<void>();
   co_return forbidden_error(*user, a);
+}
+
+std::vector<std::string> ServerAdmission::failing_webhooks() {
+  std::vector<std::string> out = webhooks_.failing();
+  std::set<const api::Resource*> seen;  // the storage version stands for its CRD
+  for (const api::ResourcePtr& resource : registry_.catalog().custom()) {
+    if (!resource->custom->conversion || !seen.insert(resource->custom->stored).second) continue;
+    const api::apiextensionsv1::CustomResourceConversion conversion(*resource->custom->conversion);
+    const auto failure = client_.failures().describe(conversion.webhook().client_config().json());
+    if (!failure) continue;
+    out.push_back(fmt::format("the conversion webhook of CustomResourceDefinition {}.{} {}",
+                              resource->plural, resource->group, *failure));
+  }
+  return out;
 }
 
 Task<std::shared_ptr<void>> ServerAdmission::acquire_seat(const User* user, std::string_view verb,

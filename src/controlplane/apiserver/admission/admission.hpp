@@ -30,6 +30,7 @@ class ServerAdmission final : public registry::Admission {
   void add(std::shared_ptr<registry::AdmissionPlugin> plugin) {
     extensions_.push_back(std::move(plugin));
   }
+  std::vector<std::string> failing_webhooks();  // as in ApiServer
 
  private:
   registry::Registry& registry_;

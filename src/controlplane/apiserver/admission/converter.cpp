@@ -109,6 +109,7 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
       co_await client_.call(webhook.client_config().json(), std::move(review), kTimeout);
   if (!response) co_return conversion_error(error_prefix + response.error().message);
   auto converted = converted_objects(std::move(*response), uid, *to, std::move(metadata));
+  if (!converted) client_.failures().record(webhook.client_config().json(), converted.error());
   if (!converted) co_return conversion_error(error_prefix + converted.error().message);
   co_return converted;
 }

@@ -57,6 +57,16 @@ std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bu
 
 Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration timeout) {
   if (isolated_) co_return isolation_error();
+  Result<Value> response = co_await post(config, std::move(review), timeout);
+  if (response) {
+    failures_.clear(config);
+  } else {
+    failures_.record(config, response.error());
+  }
+  co_return response;
+}
+
+Task<Result<Value>> WebhookClient::post(Value config, Value review, Duration timeout) {
   SKIFF_CO_TRY(const Address to, address_of(WebhookClientConfig(config), timeout));
   http::ClientRequest request;
   request.method = http::Method::post;

@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "admission/webhook_failures.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/http/client.hpp"
@@ -23,6 +24,8 @@ class WebhookClient {
   // clientConfig (url or service, caBundle). Errors have upstream's form: `failed to call webhook:
   // Post "URL": CAUSE`.
   Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
+  // call() records its outcome here. Callers record the responses that they find invalid.
+  WebhookFailures& failures() noexcept { return failures_; }
 
  private:
   // The address to connect to, and the name expected in the certificate.
@@ -34,12 +37,14 @@ class WebhookClient {
   };
   Result<Address> address_of(api::admissionregistrationv1::WebhookClientConfig config,
                              Duration timeout) const;
+  Task<Result<api::Value>> post(api::Value config, api::Value review, Duration timeout);
   std::shared_ptr<http::Client> client_for(const std::string& ca_bundle,
                                            const std::string& server_name);
 
   Env env_;
   registry::Registry& registry_;
   bool isolated_;
+  WebhookFailures failures_{*env_.clock};
   // One client per CA and server name, to reuse connections. There are few configurations.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
 };

@@ -181,6 +181,21 @@ std::vector<WebhookPtr> Webhooks::with_key_prefix(std::string_view prefix) {
   return out;
 }
 
+std::vector<std::string> Webhooks::failing() {
+  std::vector<std::string> out;
+  for (const std::string_view prefix : {kMutating, kValidating}) {
+    for (const WebhookPtr& hook : with_key_prefix(prefix)) {
+      const auto failure = client_.failures().describe(hook->client_config);
+      if (!failure) continue;
+      out.push_back(fmt::format("webhook {} of {}WebhookConfiguration {} (failurePolicy {}) {}",
+                                hook->name, prefix == kMutating ? "Mutating" : "Validating",
+                                hook->configuration, hook->fails_closed ? "Fail" : "Ignore",
+                                *failure));
+    }
+  }
+  return out;
+}
+
 struct Webhooks::WebhookCall {
   WebhookPtr hook;
   const AdmissionRequest* request = nullptr;
@@ -238,7 +253,10 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   Result<Value> response =
       co_await client_.call(hook.client_config, std::move(review), hook.timeout);
   if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
-  if (response) response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
+  if (response) {
+    response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
+    if (!response) client_.failures().record(hook.client_config, response.error());
+  }
   if (!response) {
     if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
     log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
@@ -286,6 +304,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
+      if (!patched) client_.failures().record(call.hook->client_config, patched.error());
       if (!patched && call.hook->fails_closed)
         result = webhook_failure(*call.hook, patched.error().message);
     }

@@ -42,6 +42,8 @@ class Webhooks {
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   // Calls the validating webhooks concurrently.
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
+  // As ApiServer::failing_webhooks().
+  std::vector<std::string> failing();
 
  private:
   struct WebhookCall;
