@@ -1,5 +1,5 @@
-// TLS settings of servers and clients. Keys and certificates are PEM text, so that the pki and http
-// modules need not depend on each other. TLS 1.3 and 1.2 only.
+// TLS settings of servers and clients. Keys and certificates are PEM text, and peers are verified
+// by pki::TrustStore. TLS 1.3 and 1.2 only.
 #pragma once
 
 #include <map>
