@@ -113,6 +113,7 @@ class Checker {
         if (here->kind != Kind::map) return std::nullopt;
         here = here->inner.front().get();
       } else {
+        // As upstream, a reserved word has no known size unless it is escaped.
         const auto field = here->fields.find(step);
         const bool is_map_value = select_has_value_size_ && here->kind == Kind::map;
         if (field == here->fields.end() && !is_map_value) return std::nullopt;
@@ -172,7 +173,8 @@ class Checker {
         if (from->name == "kubernetes.authorization.Authorizer" && n.text == "requestResource") {
           return signatures_of("resource").front().result;
         }
-        const auto at = from->fields.find(n.text);
+        auto at = from->fields.find(n.text);
+        if (at == from->fields.end()) at = from->fields.find(declared_name(n.text));
         if (at == from->fields.end()) {
           Error error = type_error(n, "undefined field '" + n.text + "'");
           error.reason = kUndefinedField;

@@ -17,16 +17,24 @@ struct Escape {
 };
 constexpr Escape kEscapes[] = {
     {"__underscores__", "__"}, {"__dot__", "."}, {"__dash__", "-"}, {"__slash__", "/"}};
-constexpr std::string_view kReserved[] = {
-    "true",     "false",   "null",      "in",       "as",  "break",  "const",
-    "continue", "else",    "for",       "function", "if",  "import", "let",
-    "loop",     "package", "namespace", "return",   "var", "void",   "while"};
+
+// These are tokens of the grammar, so only their escaped form selects a field.
+bool is_keyword(std::string_view name) {
+  return name == "true" || name == "false" || name == "null" || name == "in";
+}
+
+bool is_reserved_word(std::string_view name) {
+  static constexpr std::string_view kReserved[] = {
+      "as",  "break", "const",   "continue",  "else",   "for", "function", "if",   "import",
+      "let", "loop",  "package", "namespace", "return", "var", "void",     "while"};
+  return std::ranges::find(kReserved, name) != std::end(kReserved);
+}
 
 // "my__dash__field" is "my-field", "__if__" is "if".
 std::string unescape(const std::string& name) {
   if (name.starts_with("__") && name.ends_with("__") && name.size() > 4) {
     const std::string_view inner = std::string_view(name).substr(2, name.size() - 4);
-    if (std::ranges::find(kReserved, inner) != std::end(kReserved)) {
+    if (is_keyword(inner) || is_reserved_word(inner)) {
       return std::string(inner);
     }
   }
@@ -320,16 +328,25 @@ std::shared_ptr<const Data> lookup(const Data& map, const Data& key) {
 }
 
 std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& name) {
-  auto found = lookup(map, Data(name));
-  if (!found && name.find("__") != std::string::npos) found = lookup(map, Data(unescape(name)));
-  // A field that is null counts as absent; a map's entry does not.
   const auto* j = map.get<Json>();
-  if (found && found->is_null() && j && j->schema && j->schema->has("properties")) return nullptr;
-  return found;
+  const Value* schema = j ? j->schema : nullptr;
+  const bool has_escapes = name.find("__") != std::string::npos;
+  if (schema && schema->has("properties")) {
+    // Never by the name as written, which a preserved unknown field could have.
+    auto found = lookup(map, Data(has_escapes ? unescape(name) : name));
+    // A field that is null counts as absent; a map's entry does not.
+    return found && found->is_null() ? nullptr : found;
+  }
+  auto found = lookup(map, Data(name));
+  return found || schema || !has_escapes ? found : lookup(map, Data(unescape(name)));
+}
+
+std::string declared_name(const std::string& selected) {
+  return is_reserved_word(selected) ? "__" + selected + "__" : selected;
 }
 
 std::optional<std::string> escaped(std::string_view field) {
-  if (std::ranges::find(kReserved, field) != std::end(kReserved)) {
+  if (is_keyword(field) || is_reserved_word(field)) {
     return "__" + std::string(field) + "__";
   }
   std::string out;

@@ -140,6 +140,8 @@ std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& nam
 
 // Returns a field's escaped CEL name, or nullopt if it is not accessible.
 std::optional<std::string> escaped(std::string_view field);
+// Returns the key in Type::fields for a selected name. Reserved words need not be escaped.
+std::string declared_name(const std::string& selected);
 
 // Numbers are equal across their types; values of different types are not.
 bool equal(const Data& a, const Data& b);

@@ -66,6 +66,14 @@ TypePtr map_type(const Value& schema) {
   return out;
 }
 
+bool declares_type_and_object_meta(const Value& schema) {
+  const Value& properties = schema["properties"];
+  const Value& metadata = properties["metadata"]["properties"];
+  return properties.has("kind") && properties.has("apiVersion") &&
+         metadata["name"]["type"].as_string() == "string" &&
+         metadata["generateName"]["type"].as_string() == "string";
+}
+
 // kind, apiVersion and the name are accessible regardless of the schema.
 void add_type_and_object_meta(Type& object) {
   const TypePtr text = bounded_type(Kind::string, kMaxRequestBytes - 2, 2);
@@ -90,7 +98,7 @@ TypePtr object_type(const Value& schema, bool root) {
       out->min_bytes += m.name.size() + type->min_bytes + 4;
     if (auto name = escaped(m.name)) out->fields.emplace(std::move(*name), std::move(type));
   }
-  if (root) add_type_and_object_meta(*out);
+  if (root && !declares_type_and_object_meta(schema)) add_type_and_object_meta(*out);
   return out;
 }
 

@@ -336,10 +336,10 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
       errors.required(here + ".rule", "rule is not specified");
       continue;
     }
-    if (text.find('\n') != std::string::npos && message.empty()) {
+    if (trim(text).find('\n') != std::string::npos && message.empty()) {
       errors.required(here + ".message", "message must be specified if rule contains line breaks");
     }
-    if (message.find('\n') != std::string::npos) {
+    if (trim(message).find('\n') != std::string::npos) {
       errors.invalid(here + ".message", message, "must not contain line breaks");
     }
     for (const auto& [field, expression] :
