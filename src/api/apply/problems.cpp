@@ -32,6 +32,7 @@ class ProblemFinder {
     if (v.is_null()) return;
     switch (shape.kind) {
       case Kind::any:
+        if (shape.schema) check_members(v, shape, frame);
         return;
       case Kind::object:
       case Kind::map:

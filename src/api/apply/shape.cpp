@@ -47,6 +47,22 @@ Kind kind_of_schema(const Value& schema) {
   return format.empty() || format == "byte" ? Kind::string : Kind::time;
 }
 
+// Unlike in pruning, this is inherited by everything below.
+bool allows_undeclared(const Shape& shape) {
+  return shape.below_preserved || custom::preserves_unknown_fields(*shape.schema);
+}
+
+Shape nested_shape(const Shape& parent, const Value& schema) {
+  Shape out = Shape::of(schema);
+  out.below_preserved = allows_undeclared(parent);
+  return out;
+}
+
+// A schema without a type can declare properties too.
+bool may_have_fields(const Shape& shape) {
+  return shape.kind == Kind::object || (shape.kind == Kind::any && shape.schema);
+}
+
 }  // namespace
 
 Shape Shape::of(const Field& f) {
@@ -68,12 +84,11 @@ Shape Shape::of(const Value& schema) {
 }
 
 Shape Shape::item() const {
-  if (kind == Kind::any) return {};
   if (schema) {
     const Value& inner = (*schema)[kind == Kind::list ? "items" : "additionalProperties"];
-    return inner.is_object() ? of(inner) : Shape{};
+    return inner.is_object() ? nested_shape(*this, inner) : Shape{};
   }
-  if (!field) return {};
+  if (!field || kind == Kind::any) return {};
   // Lists in maps are atomic.
   const Kind inner = field->element_kind;
   const bool is_atomic = inner == Kind::list || (inner == Kind::object && type->atomic);
@@ -81,27 +96,26 @@ Shape Shape::item() const {
 }
 
 Shape Shape::member(std::string_view name) const {
-  if (kind != Kind::object) return item();
+  if (!may_have_fields(*this)) return item();
   if (const Field* f = type ? type->field(name) : nullptr) return of(*f);
   if (!schema) return {};
   const Value* property = (*schema)["properties"].find(name);
-  return property ? of(*property) : item();
+  return property ? nested_shape(*this, *property) : item();
 }
 
 bool Shape::is_struct_field(std::string_view name) const {
-  if (kind != Kind::object) return false;
+  if (!may_have_fields(*this)) return false;
   if (type && type->field(name)) return true;
   return schema && (*schema)["properties"].has(name);
 }
 
 bool Shape::allows(std::string_view name) const {
-  if (kind != Kind::object || is_struct_field(name)) return true;
+  if (!may_have_fields(*this) || is_struct_field(name)) return true;
   if (!schema) return false;
   const Value& others = (*schema)["additionalProperties"];
-  if (custom::preserves_unknown_fields(*schema) || others.is_object() || others.as_bool())
-    return true;
+  if (!others.is_null()) return others.is_object() || others.as_bool();
   // An object without declared properties is free-form.
-  return others.is_null() && (*schema)["properties"].empty();
+  return allows_undeclared(*this) || (*schema)["properties"].empty();
 }
 
 std::vector<std::string_view> Shape::keys() const {

@@ -20,6 +20,7 @@ struct Shape {
   const Field* field = nullptr;   // the field that holds this list or map
   const Type* type = nullptr;     // of a struct, or of the structs in a list or map
   const Value* schema = nullptr;  // set for custom resources
+  bool below_preserved = false;   // an enclosing schema preserves unknown fields
 
   static Shape of(const Type& type) {
     return {Kind::object, type.atomic, nullptr, &type, type.schema};

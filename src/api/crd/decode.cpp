@@ -22,29 +22,28 @@ const Type& object_meta() {
 
 class Pruner {
  public:
-  explicit Pruner(std::vector<std::string>* unknown) : unknown_(unknown) {}
+  Pruner(const Value& root, std::vector<std::string>* unknown) : root_(&root), unknown_(unknown) {}
 
-  // With a null `schema`, no field is known and all are pruned.
-  Result<void> prune(Value& value, const Value* schema, bool root) {
-    if (value.is_object()) return object(value, schema, root);
+  // With a null `schema`, no field is known. `preserves` is set for the items of a list that
+  // preserves unknown fields: that reaches through nested lists, but not into declared properties.
+  Result<void> prune(Value& value, const Value* schema, bool preserves) {
+    preserves = preserves || (schema && preserves_unknown_fields(*schema));
+    if (value.is_object()) return object(value, schema, preserves);
     if (!value.is_array()) return {};
     const Value* items = schema ? schema->find("items") : nullptr;
     const std::size_t length = path_.size();
     std::size_t index = 0;
     for (Value& item : value.mutable_items()) {
       path_ = at(std::move(path_), index++);
-      if (items || !schema || !preserves_unknown_fields(*schema)) {
-        SKIFF_CHECK(prune(item, items, false));
-      }
+      SKIFF_CHECK(prune(item, items, preserves));
       path_.resize(length);
     }
     return {};
   }
 
  private:
-  Result<void> object(Value& value, const Value* schema, bool root) {
-    const bool resource = root || (schema && is_embedded(*schema));
-    const bool preserves = schema && preserves_unknown_fields(*schema);
+  Result<void> object(Value& value, const Value* schema, bool preserves) {
+    const bool resource = schema && (schema == root_ || is_embedded(*schema));
     const std::size_t length = path_.size();
     MemberEraser eraser(value);
     for (Member& m : value.mutable_members()) {
@@ -86,6 +85,7 @@ class Pruner {
     }
   }
 
+  const Value* root_;
   std::vector<std::string>* unknown_;
   std::string path_;
 };
@@ -128,14 +128,15 @@ const Value* schema_of_member(const Value& schema, std::string_view name) {
   if (const Value* property = schema["properties"].find(name)) return property;
   const Value* additional = schema.find("additionalProperties");
   if (!additional || additional->is_object()) return additional;
-  // `additionalProperties: true`: any value, from which nothing is pruned.
-  static const Value anything = Value::object({{"x-kubernetes-preserve-unknown-fields", true}});
-  return additional->as_bool() ? &anything : nullptr;
+  // With `true` or `false`, nothing is pruned. It is validation that refuses the latter's members.
+  static const Value anything =
+      Value::object({{"x-kubernetes-preserve-unknown-fields", true}, {"nullable", true}});
+  return additional->is_bool() ? &anything : nullptr;
 }
 
 Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* unknown) {
   if (!doc.is_object()) return Error{Code::bad_request, "the document is not a JSON object"};
-  SKIFF_CHECK(Pruner(unknown).prune(doc, &schema, true));
+  SKIFF_CHECK(Pruner(schema, unknown).prune(doc, &schema, false));
   drop_nulls(doc, &schema);
   return {};
 }

@@ -64,7 +64,7 @@ class Validator {
       if (value.is_null()) enumeration(schema, value, path, out);
       return out;
     }
-    alternatives(schema, value, old, path, out);
+    alternatives(schema, value, path, out);
     if (value.is_string()) string(schema, value, path, out);
     if (value.is_number()) number(schema, value, path, out);
     if (value.is_array()) array(schema, value, old, path, out);
@@ -109,22 +109,23 @@ class Validator {
     return false;
   }
 
-  void alternatives(const Value& schema, const Value& value, const Value* old,
-                    const std::string& path, ValidationResult& out) {
+  // Nothing is ratcheted in here: an unchanged member would count as valid in every alternative.
+  void alternatives(const Value& schema, const Value& value, const std::string& path,
+                    ValidationResult& out) {
     const auto report = [&](const std::string& reason) {
       out.add(
           {SchemaViolation::Type::other, std::string(kNoPath), "", '"' + path + "\" " + reason});
     };
     if (const auto any = schema["anyOf"].items(); !any.empty()) {
       ValidationResult best;
-      if (count_valid(any, value, old, path, true, best) == 0) {
+      if (count_valid(any, value, path, true, best) == 0) {
         report("must validate at least one schema (anyOf)");
         out.merge(std::move(best));
       }
     }
     if (const auto one = schema["oneOf"].items(); !one.empty()) {
       ValidationResult best;
-      const std::size_t valid_count = count_valid(one, value, old, path, false, best);
+      const std::size_t valid_count = count_valid(one, value, path, false, best);
       if (valid_count != 1) {
         report("must validate one and only one schema (oneOf). " +
                (valid_count == 0 ? "Found none valid"
@@ -135,7 +136,7 @@ class Validator {
     if (const auto all = schema["allOf"].items(); !all.empty()) {
       std::size_t valid_count = 0;
       for (const Value& s : all) {
-        ValidationResult result = check_alternative(s, value, old, path);
+        ValidationResult result = check_alternative(s, value, path);
         if (result.valid()) ++valid_count;
         out.merge(std::move(result));
       }
@@ -145,24 +146,24 @@ class Validator {
       }
     }
     if (const Value* other = schema.find("not"); other && other->is_object()) {
-      if (check_alternative(*other, value, old, path).valid())
+      if (check_alternative(*other, value, path).valid())
         report("must not validate the schema (not)");
     }
     ++out.checks;
   }
 
-  ValidationResult check_alternative(const Value& schema, const Value& value, const Value* old,
+  ValidationResult check_alternative(const Value& schema, const Value& value,
                                      const std::string& path) {
     if (!is_on_worker()) charge_visit(value.footprint() / 2);  // it is compared and copied again
-    return check(schema, value, old, path);
+    return check(schema, value, nullptr, path);
   }
 
   // Counts the matching schemas. `best` receives the errors of the closest match.
-  std::size_t count_valid(std::span<const Value> schemas, const Value& value, const Value* old,
+  std::size_t count_valid(std::span<const Value> schemas, const Value& value,
                           const std::string& path, bool stop_at_first, ValidationResult& best) {
     std::size_t valid_count = 0;
     for (const Value& s : schemas) {
-      ValidationResult result = check_alternative(s, value, old, path);
+      ValidationResult result = check_alternative(s, value, path);
       if (result.valid()) {
         ++valid_count;
         if (stop_at_first) break;
@@ -295,6 +296,10 @@ class Validator {
       const Value* member_schema = schema["properties"].find(m.name);
       if (!member_schema) {
         const Value& additional = schema["additionalProperties"];
+        if (additional.is_bool() && !additional.as_bool()) {
+          out.add({SchemaViolation::Type::other, path, std::string_view(m.name),
+                   child(path, m.name) + " in body is a forbidden property"});
+        }
         if (!additional.is_object()) continue;
         member_schema = &additional;
       }
