@@ -77,3 +77,10 @@ def test_a_json_patch_finds_null_fields(admin, patch):
     rules = [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]
     operations = [{"op": "test", "path": "/rules", "value": None}, {"op": "replace", "path": "/rules", "value": rules}]
     assert patch(200, ROLE, JSON, operations)["rules"] == rules
+
+
+def test_a_load_balancer_gives_up_its_node_ports(admin):
+    admin.create(manifest("Service", "balanced", spec={"type": "LoadBalancer", "ports": [{"port": 80}]}))
+    for allocate in True, False:
+        patch = {"spec": {"allocateLoadBalancerNodePorts": allocate, "ports": [{"port": 80}]}}
+        assert ("nodePort" in admin.patch("service", "balanced", patch)["spec"]["ports"][0]) == allocate

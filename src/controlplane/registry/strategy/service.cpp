@@ -255,7 +255,7 @@ void keep_allocated(const ServiceWrite& service, Spec old) {
       service.edit.set_ip_family_policy(if_set(old.ip_family_policy()));
     if (!spec.ip_families().is_set()) service.edit.set_ip_families(if_set(old.ip_families()));
   }
-  if (may_have_node_ports(spec) && may_have_node_ports(old)) {
+  if (needs_node_ports(spec) && needs_node_ports(old)) {
     // A port keeps its node port by name, unless the update uses that one elsewhere.
     const std::set<int> used = named_node_ports(spec);
     std::map<std::string_view, int> allocated;
