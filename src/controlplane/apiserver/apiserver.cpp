@@ -55,7 +55,7 @@ struct ApiServer::State {
   Handlers handlers{
       .resources = {env, registry, history_access},
       .watch = {env, registry, history_access, options.watch_timeout, options.bookmark_interval},
-      .reviews = {env, authenticator, authorizer, options.access},
+      .reviews = {env, registry, authenticator, authorizer, options.access},
       .metrics_api = {env, registry.store(), usage},
       .pod_log = {env, registry, kubelets},
       .connect = {env, registry, kubelets},

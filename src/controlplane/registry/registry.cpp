@@ -132,17 +132,19 @@ void Registry::set_admission(Admission* admission) {
 
 Admission* Registry::admission() const noexcept { return state_->admission; }
 
-Task<Result<void>> Registry::admit_connection(Target target, Value options, WriteContext context) {
+Task<Result<Value>> Registry::admit_unstored(Operation operation, Target target, Value object,
+                                             WriteContext context) {
   const AdmissionChain& chain = state_->core->chain;
-  const AdmissionRequest request{.operation = Operation::connect,
+  const AdmissionRequest request{.operation = operation,
                                  .target = &target,
                                  .resource = target.resource.get(),
                                  .context = &context,
-                                 .object = &options};
+                                 .object = &object};
   SKIFF_CO_CHECK(co_await chain.call_mutating_hooks(&request, nullptr));
   ValidationProgress progress{.with_hooks = true, .only_hooks = true};
   SKIFF_CO_CHECK(chain.validate(request, progress));
-  co_return co_await chain.resume_validation(&request, &progress);
+  SKIFF_CO_CHECK(co_await chain.resume_validation(&request, &progress));
+  co_return object;
 }
 
 Task<Result<Written>> Registry::create(Target target, Value object, WriteContext context) {

@@ -50,7 +50,7 @@ def test_the_schema_is_enforced(api):
 
 def test_webhooks_are_called_and_fail_closed(api):
     def decide(path, request):
-        if path == "/Mutating":
+        if path == "/Mutating" and request["operation"] != "DELETE":
             return patch_response({"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}})
         return (
             {"allowed": False, "status": {"message": "no bad boats", "code": 403}} if request["name"] == "bad" else {}

@@ -210,6 +210,7 @@ struct Options {
 
 class Admission;  // admission.hpp
 class AdmissionPlugin;
+enum class Operation : std::uint8_t;
 
 enum class Consistency : std::uint8_t {
   linearizable,  // catch_up() first, unless the resourceVersion permits the local copy
@@ -231,9 +232,10 @@ class Registry {
   // write is being admitted. It must outlive the registry's last write.
   void set_admission(Admission* admission);
   Admission* admission() const noexcept;
-  // Runs dynamic admission for exec, attach, port-forward or proxy. `options` is the request's
-  // PodExecOptions or the like.
-  Task<Result<void>> admit_connection(Target target, Value options, WriteContext context);
+  // Runs dynamic admission for a request that stores nothing: a connection, whose `object` is a
+  // PodExecOptions or the like, or the creation of a review. Returns the object after mutation.
+  Task<Result<Value>> admit_unstored(Operation operation, Target target, Value object,
+                                     WriteContext context);
 
   // Writes. One whose caller is cancelled takes effect whole or not at all.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);

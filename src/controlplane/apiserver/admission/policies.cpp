@@ -189,7 +189,7 @@ void Policies::refresh() {
 
 bool Policies::may_match(registry::Operation operation, const registry::Target& target) {
   refresh();
-  if (bindings_.empty() || !target.resource || is_exempt_from_dynamic_admission(*target.resource))
+  if (bindings_.empty() || !target.resource || is_exempt_from_policies(*target.resource))
     return false;
   return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
     return p.second->may_match(operation, target, registry_.catalog());
@@ -258,16 +258,18 @@ Result<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
   std::vector<BoundPolicy> out;
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
-    const api::ResourcePtr matched = policy->matched_resource(registry_, request);
-    if (!matched) continue;
+    const Result<api::ResourcePtr> matched = policy->matched_resource(registry_, request);
+    if (matched && !*matched) continue;
     for (const auto& [binding_key, binding] : bindings_) {
       if (binding->mutating != mutating || binding->policy != policy->name) continue;
-      if (!binding->matched_resource(registry_, request)) continue;
+      const auto bound = matched ? binding->matched_resource(registry_, request) : matched;
+      if (!bound && policy->fails_closed) return bound.error();
+      if (!bound || !*bound) continue;
       const auto params = parameters(*policy, *binding, request);
       if (!params && policy->fails_closed)
         return BoundPolicy{policy, binding}.denial(request, Code::invalid, params.error().message);
       if (!params) continue;
-      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, matched, p});
+      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, *matched, p});
     }
   }
   return out;

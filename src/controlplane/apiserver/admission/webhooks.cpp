@@ -122,6 +122,15 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
   return response.json();
 }
 
+// Returns null if the response has no patch.
+Result<Value> patch_in(AdmissionResponse response) {
+  if (response.patch().empty()) return Value();
+  SKIFF_TRY(const std::string text, base64_decode(response.patch()));
+  SKIFF_TRY(Value patch, api::parse_json(text));
+  if (!patch.is_array() && !patch.is_null()) return bad_request("the patch is not a list");
+  return patch;
+}
+
 // The object as a webhook gets it, and as its patch expects it.
 Value as_sent(Value object) {
   api::add_null_fields(object);
@@ -162,7 +171,7 @@ void Webhooks::refresh() {
 
 bool Webhooks::may_match(registry::Operation operation, const registry::Target& target) {
   refresh();
-  if (by_key_.empty() || !target.resource || is_exempt_from_dynamic_admission(*target.resource))
+  if (by_key_.empty() || !target.resource || is_exempt_from_webhooks(*target.resource))
     return false;
   for (const auto& [key, hooks] : by_key_) {
     for (const WebhookPtr& hook : hooks) {
@@ -210,7 +219,7 @@ struct Webhooks::WebhookCall {
 Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   const Webhook& hook = *call->hook;
   const AdmissionRequest& request = *call->request;
-  const api::ResourcePtr resource = hook.matched_resource(registry_, request);
+  SKIFF_CO_TRY(const api::ResourcePtr resource, hook.matched_resource(registry_, request));
   if (!resource) co_return Result<void>();
   if (client_.isolated()) {
     request.context->warn("this copy has skipped the admission webhook \"" + hook.name + "\"");
@@ -257,11 +266,12 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
 }
 
 Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
-  const auto& encoded = AdmissionResponse(call->response).patch();
-  if (encoded.empty()) co_return Result<void>();
-  SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
-  SKIFF_CO_TRY(const Value patch, api::parse_json(text));
-  if (patch.empty() || !call->request->object) co_return Result<void>();
+  const Result<Value> decoded = patch_in(AdmissionResponse(call->response));
+  // This counts as a failed call. The later errors fail the write whatever the failurePolicy is.
+  if (!decoded) co_return call->hook->fails_closed ? decoded.error() : Result<void>();
+  const Value& patch = *decoded;
+  if (patch.empty()) co_return Result<void>();
+  if (!call->request->object) co_return bad_request("this operation has no object to patch");
   const Value before = call->versioned.object;
   Value next = as_sent(before);
   SKIFF_CO_CHECK(api::json_patch(next, patch));
@@ -286,8 +296,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
-      if (!patched && call.hook->fails_closed)
-        result = webhook_failure(*call.hook, patched.error().message);
+      if (!patched) result = webhook_failure(*call.hook, patched.error().message);
     }
     if (call.changed) rounds->record_change();
     if (call.called) {

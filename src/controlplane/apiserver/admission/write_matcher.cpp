@@ -2,6 +2,7 @@
 
 #include "admission/admission_review.hpp"
 #include "common/request_info.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -14,6 +15,8 @@ namespace metav1 = api::metav1;
 using api::Value;
 using registry::Operation;
 
+constexpr std::string_view kAdmissionGroup = "admissionregistration.k8s.io";
+
 // "pods" is the resource alone, "pods/*" also its subresources, "*/*" everything, "*" all but
 // subresources.
 bool resource_matches(std::string_view rule, std::string_view plural, std::string_view sub) {
@@ -23,9 +26,14 @@ bool resource_matches(std::string_view rule, std::string_view plural, std::strin
 
 }  // namespace
 
-bool is_exempt_from_dynamic_admission(const api::Resource& r) {
-  return r.group == "admissionregistration.k8s.io" || r.group == "authentication.k8s.io" ||
-         r.group == "authorization.k8s.io";
+bool is_exempt_from_webhooks(const api::Resource& r) {
+  return r.group == kAdmissionGroup ||
+         (is_review(r) && api::feature_enabled("ExcludeAdmissionWebhookVirtualResources"));
+}
+
+bool is_exempt_from_policies(const api::Resource& r) {
+  return is_review(r) ||
+         (r.group == kAdmissionGroup && !r.plural.ends_with("webhookconfigurations"));
 }
 
 std::vector<WriteRule> WriteRule::parse(
@@ -97,22 +105,25 @@ bool WriteMatcher::may_match(Operation operation, const registry::Target& target
   return bool(first_match(rules, operation, target, std::nullopt, catalog));
 }
 
-api::ResourcePtr WriteMatcher::matched_resource(registry::Registry& registry,
-                                                const registry::AdmissionRequest& request) const {
+Result<api::ResourcePtr> WriteMatcher::matched_resource(
+    registry::Registry& registry, const registry::AdmissionRequest& request) const {
   const auto match = [&](const std::vector<WriteRule>& list) {
     return first_match(list, request.operation, *request.target, request.name(),
                        registry.catalog());
   };
   api::ResourcePtr matched = match(rules);
-  if (!matched || match(excluded) || !selects(registry, request)) return {};
-  return matched;
+  if (!matched || match(excluded)) return api::ResourcePtr();
+  SKIFF_TRY(const bool selected, selects(registry, request));
+  return selected ? matched : api::ResourcePtr();
 }
 
-bool WriteMatcher::selects(registry::Registry& registry,
-                           const registry::AdmissionRequest& request) const {
+Result<bool> WriteMatcher::selects(registry::Registry& registry,
+                                   const registry::AdmissionRequest& request) const {
   const auto labels = [](const Value* doc) -> const Value& {
     return api::object_meta(doc).labels().json();
   };
+  // The options of a connection cannot have labels, so not even DoesNotExist selects them.
+  if (!objects.empty() && request.operation == Operation::connect) return false;
   if (!objects.empty() && !(request.object && objects.matches(labels(request.object))) &&
       !(request.old && objects.matches(labels(request.old)))) {
     return false;
@@ -120,11 +131,14 @@ bool WriteMatcher::selects(registry::Registry& registry,
   if (namespaces.empty()) return true;
   const api::Resource& resource = *request.target->resource;
   if (resource.is("", "namespaces")) {
-    return namespaces.matches(labels(request.object ? request.object : request.old));
+    // A write to a subresource must not escape by the labels that it sends.
+    const bool by_new_labels = request.object && request.target->subresource.empty();
+    return namespaces.matches(labels(by_new_labels ? request.object : request.old));
   }
   if (!resource.namespaced) return true;
   const api::ObjectPtr ns = namespace_of(registry, request);
-  return ns && namespaces.matches(ns->labels());
+  if (!ns) return Error{Code::not_found, "namespaces \"" + request.target->ns + "\" not found"};
+  return namespaces.matches(ns->labels());
 }
 
 }  // namespace skiff::apiserver

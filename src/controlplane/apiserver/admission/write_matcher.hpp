@@ -45,9 +45,10 @@ struct WriteMatcher {
   // Returns true if the write may match, judging without the object.
   bool may_match(registry::Operation operation, const registry::Target& target,
                  registry::Catalog& catalog) const;
-  // Returns the resource version in which the write matches, or null if it does not.
-  api::ResourcePtr matched_resource(registry::Registry& registry,
-                                    const registry::AdmissionRequest& request) const;
+  // Returns the resource version in which the write matches, or null if it does not. Fails with
+  // not_found if that depends on the labels of a missing namespace.
+  Result<api::ResourcePtr> matched_resource(registry::Registry& registry,
+                                            const registry::AdmissionRequest& request) const;
 
  private:
   // Returns the version that a rule names. An absent `name` matches any object.
@@ -55,11 +56,13 @@ struct WriteMatcher {
                                const registry::Target& target, std::optional<std::string_view> name,
                                registry::Catalog& catalog) const;
   // Whether the labels of the object and of its namespace match.
-  bool selects(registry::Registry& registry, const registry::AdmissionRequest& request) const;
+  Result<bool> selects(registry::Registry& registry,
+                       const registry::AdmissionRequest& request) const;
 };
 
-// Webhooks and policies skip these resources, so that an administrator cannot be locked out of
-// repairing them.
-bool is_exempt_from_dynamic_admission(const api::Resource& resource);
+// Whether webhooks or policies never see a resource. Neither can prevent its own repair, but
+// policies do guard webhook configurations.
+bool is_exempt_from_webhooks(const api::Resource& resource);
+bool is_exempt_from_policies(const api::Resource& resource);
 
 }  // namespace skiff::apiserver

@@ -6,7 +6,9 @@
 #include "common/request_info.hpp"
 #include "common/user_info.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -15,7 +17,10 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMaxAgent = 1024;
+// Clients choose most of an event, and long events would rotate all others away.
+constexpr std::size_t kMaxAuditedName = 256, kMaxAgent = 1024, kMaxAuditedAnnotation = 16 * 1024;
+constexpr std::size_t kMaxAuditedText = 8 * 1024, kMaxUnauthenticatedText = 1024;
+constexpr std::size_t kMaxForwardedAddresses = 16;
 constexpr std::size_t kTypicalEventBytes = 640;
 constexpr std::size_t kMaxResponseBytes = 4U << 20U;  // more than any single object
 
@@ -47,29 +52,14 @@ void append_source_addresses(std::string& out, const http::Request& request) {
     last = address;
   };
   std::string_view rest = request.headers.get("X-Forwarded-For");
-  while (!rest.empty()) {
+  for (std::size_t i = 0; i < kMaxForwardedAddresses && !rest.empty(); ++i) {
     const std::string_view one = trim(next_token(rest, ','));
-    if (!one.empty()) add(one);
+    if (IpAddress::parse(one)) add(one);
   }
   if (request.connection && last != request.connection->peer_address) {
     add(request.connection->peer_address);
   }
   out += ']';
-}
-
-void append_object_reference(std::string& out, const RequestInfo& info) {
-  append_event_name(out, "objectRef");
-  out += '{';
-  append_event_field(out, "resource", info.resource);
-  const auto set = [&](std::string_view name, const std::string& value) {
-    if (!value.empty()) append_event_field(out, name, value);
-  };
-  set("namespace", info.ns);
-  set("name", info.name);
-  set("apiGroup", info.group);
-  set("apiVersion", info.version);
-  set("subresource", info.subresource);
-  out += '}';
 }
 
 // `document` is a request or response body that has not been validated, and may have any shape.
@@ -100,23 +90,36 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
                        const AuditedRequest& audited)
     : audit_(audit),
       decision_(decision),
-      tenant_(audited.user ? registry::tenant_of(audited.user->name) : "") {
+      source_(audited.user && !audited.anonymous ? AuditSource::authenticated
+                                                 : AuditSource::unauthenticated),
+      tenant_(source_ == AuditSource::authenticated ? registry::tenant_of(audited.user->name)
+                                                    : "") {
   const http::Request& request = *audited.request;
   fields_.reserve(kTypicalEventBytes);
   fields_ = R"({"kind":"Event","apiVersion":"audit.k8s.io/v1")";
   append_event_field(fields_, "level", name_of(decision.level));
-  append_event_field(fields_, "auditID", audited.id);
+  append_event_field(fields_, "auditID", bounded(audited.id, kMaxAuditedName));
   stage_offset_ = fields_.size();
-  append_event_field(fields_, "requestURI", request.target);
-  append_event_field(fields_, "verb", audited.info->verb);
+  append_event_field(fields_, "requestURI", bounded(request.target, max_text_bytes()));
+  append_event_field(fields_, "verb", bounded(audited.info->verb, kMaxAuditedName));
   append_event_document(fields_, "user", audited.user ? user_info(*audited.user) : Value::object());
   if (audited.impersonated) {
     append_event_document(fields_, "impersonatedUser", user_info(*audited.impersonated));
   }
   append_source_addresses(fields_, request);
-  const std::string_view agent = request.headers.get("User-Agent").substr(0, kMaxAgent);
-  if (!agent.empty() && api::is_utf8(agent)) append_event_field(fields_, "userAgent", agent);
-  if (audited.info->is_resource) append_object_reference(fields_, *audited.info);
+  const std::string_view agent = bounded(request.headers.get("User-Agent"), kMaxAgent);
+  if (!agent.empty()) append_event_field(fields_, "userAgent", agent);
+  if (const RequestInfo& info = *audited.info; info.is_resource) {
+    reference_.reserve(kTypicalEventBytes / 4);
+    reference_ = "{";
+    add_reference_field("resource", info.resource);
+    add_reference_field("namespace", info.ns);
+    add_reference_field("name", info.name);
+    add_reference_field("apiGroup", info.group);
+    add_reference_field("apiVersion", info.version);
+    add_reference_field("subresource", info.subresource);
+    has_name_ = !info.name.empty();
+  }
   const std::string now = format_micro_time(audit_.env_.clock->wall());
   append_event_field(fields_, "requestReceivedTimestamp", now);
   emit(AuditStage::request_received);
@@ -124,8 +127,34 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
     annotations_.emplace("authorization.k8s.io/decision", audited.allowed ? "allow" : "forbid");
     annotations_.emplace("authorization.k8s.io/reason", audited.reason);
   }
-  has_request_object_ =
-      decision.level >= AuditLevel::request && audited.info->is_resource && !request.body.empty();
+  // As upstream, the body of a request that was not authorized is never read.
+  has_request_object_ = audited.allowed && decision.level >= AuditLevel::request &&
+                        audited.info->is_resource && !request.body.empty();
+}
+
+std::string_view AuditEntry::bounded(std::string_view text, std::size_t limit) {
+  if (text.size() <= limit && api::is_utf8(text)) return text;
+  truncated_ = true;
+  std::size_t size = std::min(text.size(), limit);
+  while (size > 0 && size < text.size() && (text[size] & 0xc0) == 0x80) --size;
+  text = text.substr(0, size);
+  if (api::is_utf8(text)) return text;
+  return {text.begin(), std::ranges::find_if(text, [](char c) { return (c & 0x80) != 0; })};
+}
+
+std::size_t AuditEntry::max_text_bytes() const {
+  return source_ == AuditSource::authenticated ? kMaxAuditedText : kMaxUnauthenticatedText;
+}
+
+void AuditEntry::add_reference_field(std::string_view name, std::string_view value) {
+  if (!value.empty()) append_event_field(reference_, name, bounded(value, kMaxAuditedName));
+}
+
+void AuditEntry::identify_object(const Value& object) {
+  const auto metadata = api::object_meta(object);
+  if (!has_name_) add_reference_field("name", metadata.name());
+  add_reference_field("uid", metadata.uid());
+  add_reference_field("resourceVersion", metadata.resource_version());
 }
 
 Task<void> AuditEntry::capture_request(const http::Request* request, std::string user_name) {
@@ -144,9 +173,9 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
   set_body("requestObject", parsed, std::move(object));
 }
 
-// A body that is too large is left out, with the annotation of upstream's truncating backend.
+// A body that is too large is left out.
 void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Value body) {
-  if (!parsed) annotations_["audit.k8s.io/truncated"] = "true";
+  if (!parsed) truncated_ = true;
   if (!parsed || body.is_null()) return;
   if (decision_.omit_managed_fields) strip_managed_fields(body);
   append_event_document(fields_, field, body);
@@ -155,23 +184,30 @@ void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Va
 void AuditEntry::emit(AuditStage stage) {
   if (decision_.omits(stage)) return;
   std::string line;
-  line.reserve(fields_.size() + kTypicalEventBytes / 2);
+  line.reserve(fields_.size() + reference_.size() + kTypicalEventBytes / 2);
   line.append(fields_, 0, stage_offset_);
   append_event_field(line, "stage", name_of(stage));
   line.append(fields_, stage_offset_);
+  if (!reference_.empty()) line.append(R"(,"objectRef":)").append(reference_) += '}';
   append_event_field(line, "stageTimestamp", format_micro_time(audit_.env_.clock->wall()));
   if (!status_.empty()) line.append(R"(,"responseStatus":)").append(status_);
   bool annotated = false;
-  for (const auto& [key, value] : annotations_) {
-    // A patch reveals object contents, which the Metadata level must not log.
-    if (key.starts_with("patch.webhook.") && decision_.level < AuditLevel::request) continue;
+  const auto annotate = [&](std::string_view key, std::string_view value) {
     line += std::exchange(annotated, true) ? "," : R"(,"annotations":{)";
     api::append_json_string(line, key);
     line += ':';
     api::append_json_string(line, value);
+  };
+  for (const auto& [key, value] : annotations_) {
+    if (!key.starts_with("patch.webhook.")) {
+      annotate(key, bounded(value, kMaxAuditedAnnotation));
+    } else if (decision_.level >= AuditLevel::request) {
+      annotate(key, value);  // it reveals object contents, which the Metadata level must not log
+    }
   }
+  if (truncated_) annotate("audit.k8s.io/truncated", "true");  // as upstream's truncating backend
   line += annotated ? "}}" : "}";
-  audit_.record(std::move(line), tenant_);
+  audit_.record(std::move(line), source_, tenant_);
 }
 
 // Records the Status of an error response, or just the code otherwise.
@@ -182,7 +218,14 @@ void AuditEntry::capture_status(const http::Response& response) {
     const Value parsed_status =
         document_of(response.headers.get("Content-Type"), http::join(response.body));
     for (const char* field : {"status", "message", "reason", "details"}) {
-      if (parsed_status.has(field)) append_event_document(status_, field, parsed_status[field]);
+      const Value& value = parsed_status[field];
+      if (value.is_string()) {
+        append_event_field(status_, field, bounded(value.as_string(), max_text_bytes()));
+      } else if (api::to_json(value).size() > max_text_bytes()) {
+        truncated_ = true;
+      } else if (!value.is_null()) {
+        append_event_document(status_, field, value);
+      }
     }
   }
   append_event_document(status_, "code", response.status);
@@ -224,9 +267,9 @@ std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& audited) {
   return std::make_unique<AuditEntry>(*this, decision, audited);
 }
 
-void Audit::record(std::string line, std::string_view tenant) {
+void Audit::record(std::string line, AuditSource source, std::string_view tenant) {
   events_->add();
-  if (log_) log_->write(line);
+  if (log_) log_->write(line, source);
   if (webhook_) webhook_->send(std::move(line), tenant);
 }
 

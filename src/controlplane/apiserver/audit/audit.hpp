@@ -19,7 +19,8 @@ struct AuditedRequest {
   const registry::User* impersonated = nullptr;  // null without impersonation
   std::string id;
   bool allowed = false;
-  std::string reason;  // the authorizer's reason
+  std::string reason;      // the authorizer's reason
+  bool anonymous = false;  // `user` stands for a client without credentials
 };
 
 // The audit events of one request. Lives until the response is complete.
@@ -30,23 +31,33 @@ class AuditEntry {
 
   // Records the request body if the level asks for it. A large one is parsed on a worker thread.
   Task<void> capture_request(const http::Request* request, std::string user_name);
+  // Completes objectRef from the unvalidated object of a create or update. Call it at most once.
+  void identify_object(const api::Value& object);
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
   // Records the response header and, if `with_body`, the body.
   void responded(const http::Response& response, bool with_body);
   void completed();
 
  private:
+  // Returns at most `limit` bytes of valid UTF-8, and marks the event if that is not all.
+  std::string_view bounded(std::string_view text SKIFF_LIFETIMEBOUND, std::size_t limit);
+  std::size_t max_text_bytes() const;
+  void add_reference_field(std::string_view name, std::string_view value);
   void emit(AuditStage stage);
   void capture_status(const http::Response& response);
   void set_body(std::string_view field, const Result<void>& parsed, api::Value body);
 
   class Audit& audit_;
   AuditPolicy::AuditDecision decision_;
+  AuditSource source_;
   std::string tenant_;            // of the authenticated user; "" if there is none
   std::string fields_;            // what all stages have in common, as an unclosed JSON object
   std::size_t stage_offset_ = 0;  // where the stage belongs in `fields_`
+  std::string reference_;         // objectRef, also unclosed; "" if there is none
   std::string status_;            // responseStatus as JSON, once it is known
   registry::AuditAnnotations annotations_;
+  bool has_name_ = false;  // in the URL
+  bool truncated_ = false;
   bool has_request_object_ = false;
   bool completed_ = false;
 };
@@ -64,7 +75,7 @@ class Audit {
 
  private:
   friend class AuditEntry;
-  void record(std::string line, std::string_view tenant);
+  void record(std::string line, AuditSource source, std::string_view tenant);
 
   Env env_;
   AuditPolicy policy_;

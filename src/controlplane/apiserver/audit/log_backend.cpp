@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <filesystem>
 #include <optional>
 #include <vector>
@@ -19,10 +20,11 @@ namespace fs = std::filesystem;
 
 constexpr std::size_t kMaxUnwritten = 64U << 20U;
 constexpr std::size_t kMegabyte = 1U << 20U;
+constexpr std::size_t kUnauthenticatedDivisor = 10;  // their share of a file and of the queue
 
 }  // namespace
 
-// Belongs to the writing thread once it is open.
+// Belongs to the writing thread once it is open, except for the atomic members.
 struct AuditLogBackend::File {
   fs::path path;
   AuditSettings settings;
@@ -30,6 +32,14 @@ struct AuditLogBackend::File {
   UniqueFd fd;
   std::uint64_t size = 0;
   bool failing = false;
+  std::uint64_t unauthenticated_size = 0;  // the part of `size`, as far as this process wrote it
+  std::unique_ptr<File> overflow;          // opened on first use
+  std::atomic<std::size_t> queued_authenticated = 0, queued_unauthenticated = 0;  // bytes
+
+  std::atomic<std::size_t>& queued(AuditSource source) {
+    return source == AuditSource::authenticated ? queued_authenticated : queued_unauthenticated;
+  }
+  std::uint64_t limit() const { return static_cast<std::uint64_t>(settings.max_size) * kMegabyte; }
 
   Result<void> open() {
     fd.reset(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
@@ -37,12 +47,48 @@ struct AuditLogBackend::File {
     std::error_code ec;
     size = fs::file_size(path, ec);
     if (ec) size = 0;
+    unauthenticated_size = 0;
     return {};
   }
 
   void write(std::string_view lines) {
-    const auto limit = static_cast<std::uint64_t>(settings.max_size) * kMegabyte;
-    if (limit != 0 && size != 0 && size + lines.size() > limit) rotate();
+    const std::uint64_t counted = size - unauthenticated_size;
+    if (limit() != 0 && counted != 0 && counted + lines.size() > limit()) rotate();
+    append(lines);
+  }
+
+  void write_unauthenticated(std::string_view lines) {
+    const std::uint64_t share = limit() / kUnauthenticatedDivisor;
+    const bool fits =
+        unauthenticated_size + lines.size() <= share && size + lines.size() <= limit() + share;
+    if (fits || limit() == 0) {
+      unauthenticated_size += lines.size();
+      return append(lines);
+    }
+    if (!overflow) open_overflow();
+    overflow->write(lines);
+  }
+
+  void open_overflow() {
+    overflow = std::make_unique<File>();
+    overflow->path = path;
+    overflow->path.replace_extension(".unauthenticated" + path.extension().string());
+    overflow->settings = settings;
+    overflow->settings.max_backups = 1;
+    overflow->clock = clock;
+    log::warn("apiserver", "too many unauthenticated requests; auditing them in a separate file",
+              {{"path", overflow->path.string()}});
+    overflow->reopen();
+  }
+
+  void reopen() {
+    fd.reset();
+    if (const auto opened = open(); !opened && !failing) {
+      log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
+    }
+  }
+
+  void append(std::string_view lines) {
     // If the disk is full, events are dropped and requests continue.
     const Result<void> written = files::write_all(fd.get(), lines, "the audit log");
     if (!written && !failing) {
@@ -60,10 +106,7 @@ struct AuditLogBackend::File {
     rotated.replace_filename(path.stem().string() + "-" + time + path.extension().string());
     std::error_code ec;
     fs::rename(path, rotated, ec);
-    fd.reset();
-    if (const auto opened = open(); !opened) {
-      log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
-    }
+    reopen();
     if (ec) return;
     if (const auto removed = apply_retention(rotated.filename()); !removed) {
       log::error("apiserver", "failed to apply the retention of audit logs",
@@ -125,7 +168,7 @@ Result<std::unique_ptr<AuditLogBackend>> AuditLogBackend::open(Env env,
 }
 
 AuditLogBackend::AuditLogBackend(Env env, std::shared_ptr<File> file)
-    : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
+    : env_(env), file_(std::move(file)) {
   dropped_ =
       &env_.metrics->counter("apiserver_audit_error_total",
                              "Number of audit events that were dropped or failed to be written.");
@@ -137,11 +180,14 @@ AuditLogBackend::~AuditLogBackend() {
   writer_.join();
 }
 
-void AuditLogBackend::write(std::string_view line) {
-  if (*unwritten_ > kMaxUnwritten) {
+void AuditLogBackend::write(std::string_view line, AuditSource source) {
+  const std::size_t divisor = source == AuditSource::authenticated ? 1 : kUnauthenticatedDivisor;
+  if (file_->queued(source) > kMaxUnwritten / divisor) {
     dropped_->add();
     return;
   }
+  if (source != pending_source_) flush();
+  pending_source_ = source;
   const bool first = pending_.empty();
   pending_ += line;
   pending_ += '\n';
@@ -153,10 +199,10 @@ void AuditLogBackend::write(std::string_view line) {
 
 void AuditLogBackend::flush() {
   if (pending_.empty()) return;
-  *unwritten_ += pending_.size();
-  writer_.post([file = file_, unwritten = unwritten_, lines = std::move(pending_)] {
-    file->write(lines);
-    *unwritten -= lines.size();
+  file_->queued(pending_source_) += pending_.size();
+  writer_.post([file = file_, source = pending_source_, lines = std::move(pending_)] {
+    source == AuditSource::authenticated ? file->write(lines) : file->write_unauthenticated(lines);
+    file->queued(source) -= lines.size();
   });
   pending_.clear();
 }

@@ -104,8 +104,11 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   request.spec().set_token(token);
   const auto response = co_await post(&client_, std::move(review), 30s);
   if (!response) {
-    log::warn("apiserver", "token authentication webhook request failed",
-              {{"error", response.error()}});
+    if (env_.clock->now() >= next_warning_) {
+      next_warning_ = env_.clock->now() + 10s;
+      log::warn("apiserver", "token authentication webhook request failed",
+                {{"error", response.error()}});
+    }
     co_return Error{Code::unauthorized, "token authentication webhook request failed"};
   }
   const auto status = authenticationv1::TokenReview(*response).status();

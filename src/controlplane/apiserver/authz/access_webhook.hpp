@@ -42,6 +42,7 @@ class TokenWebhook {
   KubeconfigWebhook client_;
   std::string version_;
   Duration cache_ttl_;
+  TimePoint next_warning_{};  // anybody can cause a call, and must not fill the log
   ResponseCache<registry::User> cache_;
 };
 

@@ -71,6 +71,10 @@ bool is_public_path(std::string_view path) {
   return std::ranges::find(kPublicPaths, path) != std::end(kPublicPaths);
 }
 
+bool is_review(const api::Resource& resource) {
+  return resource.group == "authorization.k8s.io" || resource.group == "authentication.k8s.io";
+}
+
 bool allows_stale(const http::Request& request) {
   return request.headers.get("Skiff-Allow-Stale") == "true";
 }

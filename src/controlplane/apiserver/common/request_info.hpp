@@ -28,6 +28,9 @@ RequestInfo parse_request(const http::Request& request);
 // Returns true if `path` allows anonymous access.
 bool is_public_path(std::string_view path);
 
+// Whether this is a TokenReview, SubjectAccessReview or the like, which is answered but not stored.
+bool is_review(const api::Resource& resource);
+
 // Whether the client accepts the local copy if there is no quorum.
 bool allows_stale(const http::Request& request);
 

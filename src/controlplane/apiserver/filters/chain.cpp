@@ -41,6 +41,7 @@ std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
   audited.info = &c.info;
   audited.user = c.real_user.get();
   if (c.user && c.user != c.real_user) audited.impersonated = c.user.get();
+  audited.anonymous = c.real_user == Authenticator::anonymous();
   audited.id = c.audit_id;
   audited.allowed = allowed.has_value();
   audited.reason = c.reason;
@@ -148,7 +149,7 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
   const ScopeExit complete([&] { entry->completed(); });
   const std::string user_name = context->real_user ? context->real_user->name : std::string();
   co_await entry->capture_request(&context->request, user_name);
-  context->audit = &entry->annotations();
+  context->audit = entry.get();
   AuditedExchange audited_exchange(*exchange, *entry);
   co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
 }

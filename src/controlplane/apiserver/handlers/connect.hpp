@@ -8,7 +8,8 @@
 namespace skiff::apiserver {
 
 // Runs admission webhooks and policies for a CONNECT operation, including proxy requests.
-Task<Result<void>> admit_connection(registry::Registry& registry, Context& c);
+// Returns the admitted options, such as a PodExecOptions, which take the place of those in the URL.
+Task<Result<api::Value>> admit_connection(registry::Registry* registry, Context* c);
 
 class ConnectHandler {
  public:
@@ -16,10 +17,11 @@ class ConnectHandler {
       : env_(env), registry_(registry), kubelets_(kubelets) {}
 
   // Frees `context` once the connection is upgraded.
-  Task<Result<void>> serve(std::unique_ptr<Context>* context, http::Exchange* exchange);
+  Task<Result<void>> serve(std::unique_ptr<Context>* context, api::Value options,
+                           http::Exchange* exchange);
 
  private:
-  Result<KubeletClient::Endpoint> endpoint_for(const Context& c) const;
+  Result<KubeletClient::Endpoint> endpoint_for(const Context& c, const api::Value& options) const;
 
   Env env_;
   registry::Registry& registry_;

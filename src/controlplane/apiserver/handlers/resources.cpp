@@ -1,5 +1,6 @@
 #include "handlers/resources.hpp"
 
+#include "audit/audit.hpp"
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -166,7 +167,7 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
   w.user = c.user;
   w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
-  w.audit = c.audit;
+  if (c.audit) w.audit = &c.audit->annotations();
   w.waited = &c.waited;
   SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
   SKIFF_TRY(w.dry_run, parse_dry_run(c.request.query, options_kind));
@@ -246,6 +247,7 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
                             : parse_body(c->request, c->resource->kind, &context.duplicate_fields));
     return {};
   }));
+  if (c->audit && !patch) c->audit->identify_object(document);
   Target target = target_of(*c);
   Result<registry::Written> written = Error{};
   if (create) {

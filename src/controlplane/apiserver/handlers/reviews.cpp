@@ -11,7 +11,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -103,10 +103,6 @@ void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status,
 }
 
 }  // namespace
-
-bool is_review(const api::Resource& resource) {
-  return resource.group == "authorization.k8s.io" || resource.group == "authentication.k8s.io";
-}
 
 Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   const auto spec = authenticationv1::TokenReview(doc).spec();
@@ -200,6 +196,8 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
     SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &options.duplicate_fields));
     return registry::decode_request(target_of(c), doc, options);
   }));
+  SKIFF_CO_TRY(doc, co_await registry_.admit_unstored(registry::Operation::create, target_of(c),
+                                                      std::move(doc), std::move(options)));
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {

@@ -7,13 +7,16 @@
 
 namespace skiff::apiserver {
 
-bool is_review(const api::Resource& resource);
-
 // `access` may be null.
 class ReviewHandler {
  public:
-  ReviewHandler(Env env, Authenticator& authenticator, Authorizer& authorizer, Access* access)
-      : env_(env), authenticator_(authenticator), authorizer_(authorizer), access_(access) {}
+  ReviewHandler(Env env, registry::Registry& registry, Authenticator& authenticator,
+                Authorizer& authorizer, Access* access)
+      : env_(env),
+        registry_(registry),
+        authenticator_(authenticator),
+        authorizer_(authorizer),
+        access_(access) {}
 
   Task<Result<http::Response>> serve(Context* context);  // create
 
@@ -23,6 +26,7 @@ class ReviewHandler {
   Result<api::Value> rules_review(const Context& c, api::Value doc);
 
   Env env_;
+  registry::Registry& registry_;
   Authenticator& authenticator_;
   Authorizer& authorizer_;
   Access* access_;

@@ -157,11 +157,13 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
   } else if (c->info.subresource == "log") {
     done = co_await handlers_.pod_log.serve(c.get(), exchange);
   } else {
-    done = co_await admit_connection(registry_, *c);
-    if (done && c->info.subresource == "proxy") {
-      done = co_await handlers_.proxy.serve(&c, exchange);
-    } else if (done) {
-      done = co_await handlers_.connect.serve(&c, exchange);
+    Result<api::Value> options = co_await admit_connection(&registry_, c.get());
+    if (!options) {
+      done = options.error();
+    } else if (c->info.subresource == "proxy") {
+      done = co_await handlers_.proxy.serve(&c, std::move(*options), exchange);
+    } else {
+      done = co_await handlers_.connect.serve(&c, std::move(*options), exchange);
     }
   }
   if (!done && !exchange->responded()) co_await reject(std::move(c), exchange, done.error());

@@ -6,6 +6,7 @@
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -77,7 +78,20 @@ std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
   return std::min({at, target.find('?'), target.size()});
 }
 
+// The backend's path and query. The client's encoding stays unless admission has changed the path.
+std::string admitted_target(const Context& c, std::string_view path) {
+  std::string target = c.request.target.substr(prefix_length(c.request.target, c.info));
+  if (const auto sent = proxied_path(c); sent && *sent == path) return target;
+  return target.replace(0, target.find('?'), http::percent_encode(path, "/"));
+}
+
 }  // namespace
+
+Result<std::string> proxied_path(const Context& c) {
+  std::string_view target = c.request.target;
+  target.remove_prefix(prefix_length(target, c.info));
+  return http::percent_decode(target.substr(0, target.find_first_of("?#")));
+}
 
 Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "pod"));
@@ -165,7 +179,7 @@ http::Client& ProxyHandler::pod_client() {
   return *pod_client_;
 }
 
-Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
+Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context, api::Value options,
                                        http::Exchange* exchange) {
   if (kubelets_.isolated()) co_return isolation_error();
   Context& c = **context;
@@ -177,7 +191,7 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   http::Client* client = kubelet ? kubelet.get() : &pod_client();
   const std::string_view target = c.request.target;
   const std::size_t length = prefix_length(target, c.info);
-  std::string rest(target.substr(length));
+  std::string rest = admitted_target(c, api::admissionv1::PodProxyOptions(options).path());
   const http::Method method = c.request.method;
   const bool upgrade = http::is_upgrade_request(c.request);
   ProxyLocation location;

@@ -12,7 +12,8 @@ class ProxyHandler {
       : env_(env), registry_(registry), kubelets_(kubelets) {}
 
   // Frees `context` once the connection is upgraded.
-  Task<Result<void>> serve(std::unique_ptr<Context>* context, http::Exchange* exchange);
+  Task<Result<void>> serve(std::unique_ptr<Context>* context, api::Value options,
+                           http::Exchange* exchange);
 
  private:
   // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
@@ -27,5 +28,8 @@ class ProxyHandler {
   const KubeletClient& kubelets_;
   std::unique_ptr<http::Client> pod_client_;  // created on first use
 };
+
+// The decoded path that a proxy request asks of its backend. It may be empty.
+Result<std::string> proxied_path(const Context& c);
 
 }  // namespace skiff::apiserver

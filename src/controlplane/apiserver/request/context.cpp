@@ -50,8 +50,8 @@ void log_response(const Context& c, const http::Response& response) {
   log::write(level, "apiserver", failed ? "request failed" : "request completed",
              {{"request", c.audit_id},
               {"user", c.user ? c.user->name : ""},
-              {"verb", c.info.verb},
-              {"path", c.info.path},
+              {"verb", c.info.verb.substr(0, kMax)},
+              {"path", c.info.path.substr(0, kMax)},
               {"status", response.status},
               {"error", reason}});
 }

@@ -15,6 +15,8 @@ namespace skiff::apiserver {
 
 using registry::UserPtr;
 
+class AuditEntry;
+
 // Per-request state. Freed when a watch starts, since that may last for days.
 struct Context {
   http::Request request;
@@ -35,7 +37,7 @@ struct Context {
   bool stale = false;  // served from the local copy because there is no quorum
   std::vector<std::string> warnings;
   std::string audit_id;
-  registry::AuditAnnotations* audit = nullptr;  // null if not audited
+  AuditEntry* audit = nullptr;  // null if not audited
 };
 
 registry::Target target_of(const Context& c);

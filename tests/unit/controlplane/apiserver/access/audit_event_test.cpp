@@ -77,7 +77,7 @@ TEST_CASE("no text from a client can add fields or lines to the audit log") {
     http::Request request;
     request.target = text;
     request.headers.add("User-Agent", text);
-    request.headers.add("X-Forwarded-For", text + ", 10.0.0.1");
+    request.headers.add("X-Forwarded-For", text + ", ::1, 10.0.0.1");
     request.connection = std::make_shared<http::ConnectionInfo>(http::ConnectionInfo{"10.0.0.1"});
     RequestInfo info;
     info.is_resource = true;
@@ -97,7 +97,7 @@ TEST_CASE("no text from a client can add fields or lines to the audit log") {
     }
     CHECK(event["user"]["username"] == Value(text));
     CHECK(event["impersonatedUser"] == event["user"]);
-    CHECK(event["sourceIPs"] == Value::array({text, "10.0.0.1"}));
+    CHECK(event["sourceIPs"] == Value::array({"::1", "10.0.0.1"}));
     CHECK(event["objectRef"] ==
           Value::object({{"resource", text}, {"namespace", text}, {"name", text}}));
     CHECK(event["responseStatus"] ==
