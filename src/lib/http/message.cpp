@@ -125,7 +125,9 @@ std::string percent_encode(std::string_view text, std::string_view also_keep) {
     if (unreserved(c) || also_keep.find(c) != std::string_view::npos) {
       out += c;
     } else {
-      out += fmt::format("%{:02X}", static_cast<unsigned char>(c));
+      constexpr std::string_view kDigits = "0123456789ABCDEF";
+      const auto byte = static_cast<unsigned char>(c);
+      out += {'%', kDigits[byte / 16], kDigits[byte % 16]};
     }
   }
   return out;

@@ -240,6 +240,24 @@ class IrregularHeader {
   std::size_t scanned_ = 0;
 };
 
+// The host of an absolute URL replaces the Host header (RFC 9112 section 3.2.2).
+std::optional<Rejection> to_origin_form(Request& request) {
+  std::string_view rest = request.target;
+  const std::string_view scheme = next_token(rest, ':');
+  if ((!iequals(scheme, "http") && !iequals(scheme, "https")) || !rest.starts_with("//")) {
+    return Rejection{400, "the request target is not a path"};
+  }
+  rest.remove_prefix(2);
+  const std::string_view authority = rest.substr(0, rest.find_first_of("/?"));
+  if (authority.empty() || authority.find_first_of("@#") != std::string_view::npos) {
+    return Rejection{400, "the request target has an invalid host"};
+  }
+  rest.remove_prefix(authority.size());
+  request.headers.set("Host", std::string(authority));
+  request.target = (rest.starts_with('/') ? "" : "/") + std::string(rest);
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<Rejection> split_target(Request& request) {
@@ -249,15 +267,13 @@ std::optional<Rejection> split_target(Request& request) {
       request.path = rest;
       return std::nullopt;
     }
-    const std::size_t scheme = rest.find("://");
-    if (scheme == std::string_view::npos) return Rejection{400, "the request target is not a path"};
-    rest.remove_prefix(scheme + 3);
-    rest.remove_prefix(std::min(rest.find_first_of("/?"), rest.size()));
+    if (auto bad = to_origin_form(request)) return bad;
+    rest = request.target;
   }
   const std::size_t question = std::min(rest.find('?'), rest.size());
   auto path = percent_decode(rest.substr(0, question));
   if (!path) return Rejection{400, path.error().message};
-  request.path = path->empty() ? "/" : std::move(*path);
+  request.path = std::move(*path);
   if (question == rest.size()) return std::nullopt;
   auto query = Query::parse(rest.substr(question + 1));
   if (!query) return Rejection{400, query.error().message};

@@ -21,7 +21,8 @@ struct ParseStep {
 };
 
 // Finds `path` and `query` in the target of a request whose method is known (RFC 9112 section 3.2:
-// a path, an absolute URL, "*" for OPTIONS, host:port for CONNECT).
+// a path, an absolute URL, "*" for OPTIONS, host:port for CONNECT). An absolute URL is split
+// into the Host header and a target that is a path.
 std::optional<Rejection> split_target(Request& request);
 
 class RequestParser {

@@ -40,10 +40,11 @@ void Http2Exchange::arm(Duration limit) {
 // --- the request ---------------------------------------------------------------------------------
 
 void Http2Exchange::charge_request() {
-  request_charge_.set(
-      sizeof(*this) + unread_.capacity() + last_read_bytes_ +
-          (incoming_ ? sizeof(*incoming_) + request_memory(incoming_->request()) : 0),
-      2 * sizeof(*this));
+  request_charge_.set(sizeof(*this) + unread_.capacity() + last_read_bytes_ +
+                          (incoming_ ? sizeof(*incoming_) + incoming_->pending_bytes() +
+                                           request_memory(incoming_->request())
+                                     : 0),
+                      2 * sizeof(*this));
 }
 
 bool Http2Exchange::admit() {

@@ -47,17 +47,15 @@ void IncomingRequest::add_field(std::string_view name, std::string_view value) {
 void IncomingRequest::add_header(std::string_view name, std::string_view value) {
   // ":authority" takes precedence over Host.
   if (name == "host" && request_.headers.has("Host")) return;
+  if (name != "cookie") return request_.headers.add(std::string(name), std::string(value));
   // Clients may cut cookies into pieces that compress better (RFC 9113 section 8.2.3).
-  const bool more_cookies = name == "cookie" && request_.headers.has(name);
-  if (!more_cookies) return request_.headers.add(std::string(name), std::string(value));
-  std::string cookies(request_.headers.get(name));
-  cookies += "; ";
-  cookies += value;
-  request_.headers.set(name, std::move(cookies));
+  if (!cookies_.empty()) cookies_ += "; ";
+  cookies_ += value;
 }
 
 void IncomingRequest::finish_header() {
   header_done_ = true;
+  if (!cookies_.empty()) request_.headers.add("cookie", std::exchange(cookies_, {}));
   if (rejection_) return;
   if (!request_.headers.has("Host")) return reject(400, "the request must have one Host header");
   if (request_.method == Method::connect) request_.target = request_.headers.get("Host");

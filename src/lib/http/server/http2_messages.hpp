@@ -27,6 +27,8 @@ class IncomingRequest {
   bool expects_continue() const noexcept;
   const std::optional<Rejection>& rejection() const noexcept { return rejection_; }
   const Request& request() const noexcept { return request_; }
+  // The memory of fields that are not in request() yet.
+  std::size_t pending_bytes() const noexcept { return cookies_.capacity(); }
   Request take() { return std::move(request_); }
 
  private:
@@ -35,6 +37,7 @@ class IncomingRequest {
 
   const Limits& limits_;
   Request request_;
+  std::string cookies_;  // until the header is complete
   std::size_t header_bytes_ = 0;
   bool header_done_ = false;
   std::optional<Rejection> rejection_;
