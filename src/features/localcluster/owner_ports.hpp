@@ -3,6 +3,7 @@
 // but neither other containers nor pods.
 #pragma once
 
+#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/http/message.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
@@ -14,7 +15,18 @@ inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
 // The IPv4 address that they listen on.
 std::string owner_ports_address(const cmdutil::LocalClusterSettings& settings);
 
-// Fails with forbidden for any other client. Blocks.
-Result<void> check_is_owner(const http::ConnectionInfo& connection, uid_t owner);
+// Use only on the strand of `env`.
+class OwnerCheck {
+ public:
+  OwnerCheck(Env env, uid_t owner) : env_(env), owner_(owner), lookups_(env) {}
+
+  // Fails with forbidden for any other client.
+  Task<Result<void>> check(http::ConnectionInfo connection);
+
+ private:
+  Env env_;
+  uid_t owner_;
+  IsolatedCalls lookups_;
+};
 
 }  // namespace skiff::localcluster

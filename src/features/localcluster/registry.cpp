@@ -204,7 +204,7 @@ struct LocalRegistry::Call {
 };
 
 LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins)
-    : env_(env), directory_(std::move(directory)), owner_(owner), logins_(logins) {}
+    : env_(env), directory_(std::move(directory)), owner_(env, owner), logins_(logins) {}
 
 Result<void> LocalRegistry::listen(const std::string& address, std::uint16_t port) {
   SKIFF_TRY(HostSockets sockets, open_host_port(address, {port, false}));
@@ -260,9 +260,7 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
     co_return Error{Code::forbidden, "this registry must be addressed as localhost"};
   }
   SKIFF_CO_CHECK(check_not_relayed(call->request));
-  co_return co_await env_.blocking->run([connection = *call->request.connection, owner = owner_] {
-    return check_is_owner(connection, owner);
-  });
+  co_return co_await owner_.check(*call->request.connection);
 }
 
 Task<Result<void>> LocalRegistry::dispatch(Call* call) {

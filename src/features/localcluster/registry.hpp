@@ -16,6 +16,7 @@
 #include <set>
 #include <string>
 
+#include "owner_ports.hpp"
 #include "registry_logins.hpp"
 #include "skiff/lib/http/bodies.hpp"
 
@@ -46,7 +47,7 @@ class LocalRegistry final : public http::BodyHandler {
 
   Env env_;
   std::string directory_;
-  uid_t owner_;
+  OwnerCheck owner_;
   RegistryLogins& logins_;
   std::deque<std::string> uploads_;   // IDs, oldest first
   std::set<std::string> writing_;     // those with a request in progress

@@ -190,7 +190,7 @@ struct ServiceProxy::Connection {
 };
 
 ServiceProxy::ServiceProxy(Env env, InitClient& init_client, uid_t owner)
-    : env_(env), init_client_(init_client), owner_(owner) {}
+    : env_(env), init_client_(init_client), owner_(env, owner) {}
 
 void ServiceProxy::listen(HostSockets sockets) {
   acceptors_.emplace_back(env_.executor, tcp::v4(), sockets.ipv4.release());
@@ -242,8 +242,7 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   connection.peer_port = peer.port();
   connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
-  co_return co_await env_.blocking->run(
-      [connection, owner = owner_] { return check_is_owner(connection, owner); });
+  co_return co_await owner_.check(std::move(connection));
 }
 
 Task<Result<void>> ServiceProxy::connect(Connection* connection) {

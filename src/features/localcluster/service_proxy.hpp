@@ -10,6 +10,7 @@
 
 #include "host_ports.hpp"
 #include "init_client.hpp"
+#include "owner_ports.hpp"
 #include "skiff/api/client/http_client.hpp"
 
 namespace skiff::localcluster {
@@ -41,7 +42,7 @@ class ServiceProxy {
 
   Env env_;
   InitClient& init_client_;
-  uid_t owner_;
+  OwnerCheck owner_;
   std::vector<asio::ip::tcp::acceptor> acceptors_;
   TaskGroup* tasks_ = nullptr;
   client::Client* client_ = nullptr;

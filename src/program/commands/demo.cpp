@@ -5,6 +5,7 @@
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
 
+#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/http/client.hpp"
@@ -117,9 +118,11 @@ class Demo final : public http::Handler {
 
   Task<http::Response> handle_tool(http::Request request) {
     if (request.path == "/dns") {
-      co_return http::Response::text(
-          200, co_await env_.blocking->run(
-                   [name = std::string(request.query.get("name"))] { return resolve_host(name); }));
+      const std::string name(request.query.get("name"));
+      const auto found = co_await lookups_.run(name, IsolatedCalls::kNoLimit, [name] {
+        return Result<std::string>(resolve_host(name));
+      });
+      co_return http::Response::text(found ? 200 : 503, found ? *found : found.error().message);
     }
     if (request.path == "/get") {
       const auto result = co_await client_.request({.url = std::string(request.query.get("url"))});
@@ -158,6 +161,7 @@ class Demo final : public http::Handler {
   }
 
   Env env_;
+  IsolatedCalls lookups_{env_};
   Settings settings_;
   http::Client client_;
   std::string name_;

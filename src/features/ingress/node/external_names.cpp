@@ -10,8 +10,15 @@ namespace {
 
 constexpr std::size_t kMaxAddresses = 32;
 constexpr Duration kLookupPeriod = 30s, kLookupRetry = 5s;
+constexpr Duration kLookupWait = 1s, kLookupRetention = 5min;
 
 }  // namespace
+
+ExternalNames::ExternalNames(Env env, std::function<void(const Name&)> changed)
+    : env_(env),
+      changed_(std::move(changed)),
+      added_(env.executor),
+      lookups_(env, kLookupRetention) {}
 
 std::vector<std::string> ExternalNames::addresses(const Name& name) {
   const auto [entry, added] = entries_.try_emplace(name);
@@ -51,8 +58,8 @@ Task<void> ExternalNames::run() {
       co_await race(added_.wait(), env_.clock->sleep_until(next));
     }
     for (const Name& name : round) {
-      auto found =
-          co_await env_.blocking->run([host = name.name] { return http::resolve_addresses(host); });
+      auto found = co_await lookups_.run(
+          name.name, kLookupWait, [host = name.name] { return http::resolve_addresses(host); });
       if (entries_.contains(name)) record(name, std::move(found));
     }
   }

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "skiff/api/object.hpp"
-#include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/isolated_calls.hpp"
 
 namespace skiff::ingress {
 
@@ -22,8 +22,7 @@ class ExternalNames {
   using Name = api::NamespacedName;
 
   // `changed` is called with a name whose addresses have changed.
-  ExternalNames(Env env, std::function<void(const Name&)> changed)
-      : env_(env), changed_(std::move(changed)), added_(env.executor) {}
+  ExternalNames(Env env, std::function<void(const Name&)> changed);
 
   // The known addresses of `name` that are http::is_allowed_destination(). The first call starts to
   // follow the name.
@@ -31,8 +30,8 @@ class ExternalNames {
   // Stops following the names for which `unused` is true.
   void forget_if(const std::function<bool(const Name&)>& unused);
 
-  // Looks up one name at a time, so that it occupies one blocking thread at most. Namespaces take
-  // turns. Runs until cancelled.
+  // Looks up one name at a time, and namespaces take turns. A slow lookup is left to finish on its
+  // own thread, and a retry gets its result. Runs until cancelled.
   Task<void> run();
 
  private:
@@ -48,6 +47,7 @@ class ExternalNames {
   Env env_;
   std::function<void(const Name&)> changed_;
   Signal added_;
+  IsolatedCalls lookups_;
   std::map<Name, Entry> entries_;
   // `due` and host name of each entry, by namespace. No set is empty.
   std::map<std::string, std::set<std::pair<TimePoint, std::string>>> schedules_;
