@@ -40,12 +40,11 @@ bool HostOwner::permits(std::string_view ns, std::string_view gateway_ns) const 
 const HostOwner* HostOwners::find(std::string_view host) const {
   if (hosts.empty()) return nullptr;
   if (const auto exact = hosts.find(host); exact != hosts.end()) return &exact->second;
-  const std::size_t first = host.find('.');
-  for (std::size_t dot = first; dot != std::string_view::npos; dot = host.find('.', dot + 1)) {
-    const auto found = hosts.find("*" + std::string(host.substr(dot)));
-    if (found != hosts.end() && (dot == first || found->second.multi_label)) return &found->second;
-  }
-  return nullptr;
+  return find_by_wildcard(host, [&](std::string_view wildcard, bool multi_label) {
+    const auto found = hosts.find(wildcard);
+    const bool covers = found != hosts.end() && (!multi_label || found->second.multi_label);
+    return covers ? &found->second : nullptr;
+  });
 }
 
 bool HostOwners::permits(std::string_view host, const Claimant& claimant) const {

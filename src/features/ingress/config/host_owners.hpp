@@ -14,6 +14,26 @@ namespace skiff::ingress {
 // admission writes it (server/extensions.hpp).
 inline constexpr const char* kHostsAddedAnnotation = "skiff.io/hosts-added";
 
+// The limit of DNS, which validation also applies to the hosts of Ingresses and Gateways.
+inline constexpr std::size_t kMaxHostBytes = 253;
+
+// Calls `find(wildcard, multi_label)` for the wildcards that cover `host`, from the most specific
+// one, and returns the first pointer that is not null. `multi_label`: the "*" stands for several
+// labels.
+template <class Find>
+auto find_by_wildcard(std::string_view host, const Find& find) -> decltype(find(host, false)) {
+  const std::size_t first_dot = host.find('.');
+  // No wildcard is longer. Each is written into this one copy, in front of its dot.
+  const std::size_t skipped = host.size() - std::min(host.size(), kMaxHostBytes);
+  std::string tail(host.substr(skipped));
+  for (std::size_t dot = tail.find('.', 1); dot != tail.npos; dot = tail.find('.', dot + 1)) {
+    tail[dot - 1] = '*';
+    const std::string_view wildcard = std::string_view(tail).substr(dot - 1);
+    if (const auto found = find(wildcard, skipped + dot != first_dot)) return found;
+  }
+  return nullptr;
+}
+
 struct HostOwner {
   Claimant holder;
   bool multi_label = false;  // as in Route

@@ -2,16 +2,20 @@
 
 #include <algorithm>
 
+#include "config/host_owners.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {
 
+// Every wildcard reads the origin, so one that cannot be a scheme, a host and a port matches none.
+constexpr std::size_t kMaxOriginBytes = kMaxHostBytes + 64;
+
 // A "*" in `pattern` stands for one DNS label.
 bool origin_matches(std::string_view pattern, std::string_view origin) {
   const std::size_t star = pattern.find('*');
   if (star == pattern.npos) return pattern == origin;
-  if (!origin.starts_with(pattern.substr(0, star))) return false;
+  if (origin.size() > kMaxOriginBytes || !origin.starts_with(pattern.substr(0, star))) return false;
   const std::size_t end = origin.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-", star);
   return end != origin.npos && end > star && origin.substr(end) == pattern.substr(star + 1);
 }
@@ -29,6 +33,7 @@ bool filter_allows(std::string_view allowed, std::string_view canonical) {
   const std::string pattern = canonical_origin(allowed);
   const std::size_t star = pattern.find('*');
   if (star == pattern.npos) return pattern == canonical;
+  if (canonical.size() > kMaxOriginBytes) return false;
   const std::string_view suffix = std::string_view(pattern).substr(star + 1);
   if (canonical.size() < pattern.size() || !canonical.starts_with(pattern.substr(0, star)) ||
       !canonical.ends_with(suffix)) {

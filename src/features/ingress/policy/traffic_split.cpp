@@ -3,6 +3,7 @@
 #include <re2/re2.h>
 
 #include "routing/headers.hpp"
+#include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::ingress {
@@ -28,14 +29,19 @@ std::optional<bool> always_or_never(std::string_view value) {
   return std::nullopt;
 }
 
+// This runs on the event loop. A canary restricts nothing, so a value may be left unmatched.
+bool matches_cheaply(const re2::RE2& pattern, const std::string& value) {
+  const auto steps = static_cast<std::uint64_t>(pattern.ProgramSize()) * value.size();
+  return steps <= LoopAllowance::kWork && re2::RE2::PartialMatch(value, pattern);
+}
+
 std::optional<bool> decide_by_header(const Policy& canary, const http::Request& request) {
   const nginx::Canary& rules = *canary.settings.canary;
   const std::string* value = rules.header.empty() ? nullptr : request.headers.find(rules.header);
   if (value == nullptr) return std::nullopt;
   if (rules.header_value.empty() && !canary.canary_pattern) return always_or_never(*value);
-  const bool matches = canary.canary_pattern
-                           ? re2::RE2::PartialMatch(*value, *canary.canary_pattern)
-                           : *value == rules.header_value;
+  const bool matches = canary.canary_pattern ? matches_cheaply(*canary.canary_pattern, *value)
+                                             : *value == rules.header_value;
   return matches ? std::optional(true) : std::nullopt;
 }
 

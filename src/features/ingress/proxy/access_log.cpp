@@ -8,6 +8,7 @@ namespace {
 
 constexpr std::size_t kBatchBytes = 16 * 1024;
 constexpr Duration kMaxDelay = 500ms;
+constexpr std::size_t kMaxLoggedFieldBytes = 2048;
 
 std::string or_dash(std::string text) { return text.empty() ? "-" : std::move(text); }
 
@@ -15,8 +16,9 @@ std::string or_dash(std::string text) { return text.empty() ? "-" : std::move(te
 
 std::string escape_for_log(std::string_view text) {
   std::string out;
-  out.reserve(text.size());
+  out.reserve(std::min(text.size(), kMaxLoggedFieldBytes));
   for (const char c : text) {
+    if (out.size() >= kMaxLoggedFieldBytes) return out + "...";
     if (c == '"' || c == '\\' || c < ' ' || c == '\x7f') {
       out += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
     } else {

@@ -39,7 +39,7 @@ class AccessLog {
   Signal has_lines_;
 };
 
-// Escapes quotes, backslashes and control characters as \xNN.
+// Escapes quotes, backslashes and control characters as \xNN. After 2 KiB, ends with "...".
 std::string escape_for_log(std::string_view text);
 
 }  // namespace skiff::ingress

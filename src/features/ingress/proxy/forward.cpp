@@ -29,6 +29,21 @@ bool is_grpc(const http::Request& request) {
   return type == "application/grpc" || type.starts_with("application/grpc+");
 }
 
+// Refuses what no route can serve, before any work is spent on it.
+Verdict check_routable(const http::Request& request) {
+  if (request.method == http::Method::connect)
+    return DirectResponse{405, "This is not a forward proxy."};
+  if (!request.target.starts_with('/'))
+    return DirectResponse{400, "The request target is not a path."};
+  const std::string_view authority = request.headers.get("Host");
+  constexpr std::string_view kLongestSuffix = ".:65535";
+  if (authority.size() > kMaxHostBytes + kLongestSuffix.size() ||
+      host_name(authority).size() > kMaxHostBytes) {
+    return DirectResponse{400, "The host name is too long."};
+  }
+  return {};
+}
+
 // The responses that need neither a policy nor a backend.
 Verdict direct_response_of(Admission& admission) {
   const http::Request& request = *admission.request;
@@ -152,6 +167,8 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   if (body != nullptr && body->body_follows()) state.body = body;
   // Also written if the client disconnects and this coroutine is cancelled.
   const ScopeExit log_request([&] { log_.add(state.log_entry); });
+  if (Verdict refusal = check_routable(state.request))
+    co_return respond(&state, std::move(*refusal));
   std::string ns;
   if (!routing_.find_on_loop(state.request, state, ns)) {
     co_await routing_.find_on_thread(&state.request, &state, std::move(ns));

@@ -80,17 +80,15 @@ bool is_protected(const Route& route, std::string_view path) {
 template <class Find>
 auto find_by_host(std::string_view host, const Find& find) {
   auto found = host.empty() ? nullptr : find(host);
-  for (std::size_t dot = host.find('.', 1); found == nullptr && dot != std::string_view::npos;
-       dot = host.find('.', dot + 1)) {
-    found = find("*" + std::string(host.substr(dot)));
-  }
+  if (found == nullptr)
+    found = find_by_wildcard(host, [&](std::string_view wildcard, bool) { return find(wildcard); });
   return found != nullptr ? found : find("");
 }
 
 }  // namespace
 
 std::string normalize_path(std::string_view path) {
-  std::string out;
+  std::string out = path.starts_with('/') ? "" : "/";
   while (!path.empty()) {
     const std::size_t end = std::min(path.find('/', 1), path.size());
     const std::string_view element = path.substr(0, end);
@@ -105,7 +103,6 @@ std::string normalize_path(std::string_view path) {
       out += element;
     }
   }
-  if (!out.starts_with('/')) out.insert(0, 1, '/');
   return out;
 }
 
@@ -226,27 +223,30 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
   if (patterns != nullptr && state.last_tried != nullptr) *state.last_tried = &route;
   if (route.pattern) {
     // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
-    const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
+    const bool needs_utf8 = route.refused && !is_ingress_pattern(route);
+    if (needs_utf8 && !state.spend(path.size())) return false;
+    if (needs_utf8) LoopAllowance::charge(path.size());
+    const bool undecidable = needs_utf8 && !api::is_utf8(path);
     if (!undecidable && !Patterns::full_match(patterns->path, path, state)) return false;
   } else if (route.exact ? route.path != path : !has_path_prefix(route.path, path)) {
     return false;
   }
   if (!route.method.empty() && route.method != request.method_name) return false;
-  const auto has = [](const auto& fields, const auto& wanted) {
-    const std::string* value = fields.find(wanted.first);
+  const auto has = [](const std::string* value, const auto& wanted) {
     return value != nullptr && *value == wanted.second;
   };
-  const auto fits = [&state](const auto& fields, const auto& wanted) {
-    const std::string* value = fields.find(wanted.first);
+  const auto fits = [&state](const std::string* value, const auto& wanted) {
     return value != nullptr && Patterns::full_match(wanted.second, *value, state);
   };
-  const auto header = [&](const auto& f) { return has(request.headers, f); };
-  const auto parameter = [&](const auto& f) { return has(request.query, f); };
+  const auto header = [&](const auto& f) { return has(state.fields->header(f.first), f); };
+  const auto parameter = [&](const auto& f) { return has(state.fields->parameter(f.first), f); };
   if (!std::ranges::all_of(route.headers, header)) return false;
   if (!std::ranges::all_of(route.query, parameter)) return false;
   if (patterns == nullptr) return true;
-  const auto header_fits = [&](const auto& f) { return fits(request.headers, f); };
-  const auto parameter_fits = [&](const auto& f) { return fits(request.query, f); };
+  const auto header_fits = [&](const auto& f) { return fits(state.fields->header(f.first), f); };
+  const auto parameter_fits = [&](const auto& f) {
+    return fits(state.fields->parameter(f.first), f);
+  };
   return std::ranges::all_of(patterns->headers, header_fits) &&
          std::ranges::all_of(patterns->query, parameter_fits);
 }
@@ -268,7 +268,8 @@ const Route* Router::find(std::uint16_t number, const http::Request& request,
   if (port == ports_.end()) return nullptr;
   const std::string path = normalize_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
-  MatchState state{Budget(kMaxSteps), last_tried};
+  FieldIndex fields(request);
+  MatchState state{Budget(kMaxSteps), last_tried, &fields};
   state.host = host_name(request.headers.get("Host"));
   state.owner = find_owner(number, state.host);
   if (port->second.users.gateways) state.listener = find_listener(number, state.host);
@@ -314,12 +315,7 @@ const Route* Router::find_path(const Port& port, std::string_view path,
     return first_match(found->second, path, request, multi_label, state);
   };
   const Route* route = host.empty() ? nullptr : find_route(host, false);
-  bool multi_label = false;
-  for (std::size_t dot = host.find('.'); route == nullptr && dot != std::string::npos;
-       dot = host.find('.', dot + 1)) {
-    if (dot > 0) route = find_route("*" + host.substr(dot), multi_label);
-    multi_label = true;
-  }
+  if (route == nullptr) route = find_by_wildcard(host, find_route);
   if (route == nullptr) route = find_route("", false);
   if (route == nullptr) route = first_match(port.default_backends, path, request, false, state);
   // A route that was skipped may have been a restricted one.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "config/host_owners.hpp"
+#include "routing/field_index.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/http/message.hpp"
 
@@ -63,6 +64,7 @@ class Router {
   struct Patterns;  // a route's regular expressions
   struct MatchState : Budget {
     const Route** last_tried;
+    FieldIndex* fields;  // of the request
     std::string host = {};
     const GatewayListener* listener = nullptr;  // of the request's host
     const HostOwner* owner = nullptr;           // the same

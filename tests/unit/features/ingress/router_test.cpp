@@ -41,6 +41,35 @@ std::string matched_name(const Router& router, const http::Request& r, std::uint
 
 }  // namespace
 
+TEST_CASE("only wildcards of a valid length are tried for a host") {
+  const auto tried_for = [](const std::string& host) {
+    std::vector<std::pair<std::string, bool>> tried;
+    find_by_wildcard(host, [&](std::string_view wildcard, bool multi_label) -> const Route* {
+      tried.emplace_back(wildcard, multi_label);
+      return nullptr;
+    });
+    return tried;
+  };
+  using Tried = decltype(tried_for(""));
+  CHECK(tried_for("a.b.c") == Tried{{"*.b.c", false}, {"*.c", true}});
+  CHECK(tried_for(std::string(300, 'a') + ".b") == Tried{{"*.b", false}});
+  CHECK(tried_for("a." + std::string(300, 'b') + ".c") == Tried{{"*.c", true}});
+  CHECK(tried_for(std::string(64'000, '.')).size() == kMaxHostBytes - 1);
+}
+
+TEST_CASE("the index finds the first field with a name") {
+  http::Request r;
+  for (int i = 0; i < 100; ++i) {
+    r.headers.add("Name" + std::to_string(i % 7), std::to_string(i));
+    r.query.add("Name" + std::to_string(i % 7), std::to_string(i));
+  }
+  FieldIndex index(r);
+  for (const char* name : {"Name0", "Name3", "name6", "Name", "Name7", ""}) {
+    CHECK(index.header(name) == r.headers.find(name));
+    CHECK(index.parameter(name) == r.query.find(name));
+  }
+}
+
 TEST_CASE("the most specific route matches") {
   std::vector<Route> routes = {
       route("any", "", "/"),
