@@ -12,7 +12,7 @@ namespace skiff::http {
 // metadata services), unspecified, multicast and IPv4-mapped addresses are not.
 bool is_allowed_destination(const std::string& address);
 
-// The IP addresses of `host`, by the host's resolver. Blocks, so call it through env.blocking.
+// The IP addresses of `host`, by the host's resolver. Can hang: call it through IsolatedCalls.
 Result<std::vector<std::string>> resolve_addresses(const std::string& host);
 
 }  // namespace skiff::http

@@ -140,7 +140,7 @@ struct ConnectionInfo {
 struct Request {
   Method method = Method::get;
   std::string method_name;  // as sent
-  std::string target;       // as sent: "/api/v1/pods?watch=1"
+  std::string target;       // as sent, less any scheme and host: "/api/v1/pods?watch=1"
   std::string path;         // percent-decoded, without the query
   Query query;
   Headers headers;
