@@ -317,7 +317,11 @@ Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent)
   SKIFF_CO_TRY(requested.options, parse_options(agent, {"--config", cmdutil::kInstalledConfig}));
   files::AtomicFile program(kPackagedProgram, ".new");
   SKIFF_CO_CHECK(stage_binary(program));
-  co_return co_await upgrade_service(env, service, &program, requested);
+  SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
+  const daemon::NodeOptions& options = requested.options;
+  if (!options.disabled("kubelet") && (!agent || has_joined(options.data_dir)))
+    co_await wait_for_node(env, service, options);
+  co_return Result<void>();
 }
 
 Result<void> check_service_ports(const Installation& requested) {
@@ -371,7 +375,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   if (options.agent && !has_joined(options.data_dir)) {
     print_out("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   } else if (!options.disabled("kubelet")) {
-    co_await wait_for_node(env, options.data_dir);
+    co_await wait_for_node(env, service, options);
     print_out("\nA host firewall can block pods; skiff status on a server tests that.\n");
   }
   if (const sys::Finding finding = agent::check_cgroup_controllers(); !finding.ok) {

@@ -4,17 +4,19 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <boost/asio/as_tuple.hpp>
+#include <boost/asio/ip/tcp.hpp>
 #include <filesystem>
 
 #include "hardened.hpp"
 #include "skiff/api/client/resource.hpp"
-#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/node_checks.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
@@ -272,21 +274,35 @@ Task<Result<void>> check_service(Env env, const ServiceManager* service,
   co_return co_await probe_api(env, options->kubeconfig(), "/readyz");
 }
 
-Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
-  SKIFF_CO_TRY(const auto client,
-               co_await cmdutil::make_member_client(env, {.data_dir = data_dir}));
-  const client::Resource<api::corev1::Node> nodes(*client);
-  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
-                                    "", daemon::NodeRecord::read(data_dir).node_name}));
-  const auto ready = api::find_condition(node->status(), "Ready");
-  if (!ready.is_set()) co_return unavailable("it is waiting for its pod network");
-  if (ready.status() != "True") co_return unavailable(ready.message());
+Task<Result<void>> check_kubelet_listens(Env env, const daemon::NodeOptions* options) {
+  const asio::ip::tcp::endpoint kubelet(
+      asio::ip::make_address(options->binds_one_address() ? options->bind_address.to_string()
+                                                          : "127.0.0.1"),
+      options->kubelet_port);
+  asio::ip::tcp::socket socket(env.executor);
+  const auto [error] = co_await socket.async_connect(kubelet, asio::as_tuple(asio::use_awaitable));
+  if (error) co_return unavailable("its kubelet does not listen: " + error.message());
   co_return Result<void>();
 }
 
-Task<void> poll_node(Env env, std::string data_dir, Result<void>* latest) {
+Task<Result<void>> check_node_ready(Env env, const ServiceManager* service,
+                                    const daemon::NodeOptions* options) {
+  SKIFF_CO_CHECK(co_await check_kubelet_listens(env, options));
+  SKIFF_CO_TRY(const auto client,
+               co_await cmdutil::make_member_client(env, {.data_dir = options->data_dir}));
+  const client::Resource<api::corev1::Node> nodes(*client);
+  const api::NamespacedName key{"", daemon::NodeRecord::read(options->data_dir).node_name};
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+  SKIFF_CO_CHECK(cmdutil::check_ready_condition(*node));
+  // An agent's credentials do not give access to its kubelet.
+  if (options->agent && !service->is_hardened()) co_return Result<void>();
+  co_return co_await cmdutil::check_kubelet_answers(client.get(), key.name);
+}
+
+Task<void> poll_node(Env env, const ServiceManager* service, const daemon::NodeOptions* options,
+                     Result<void>* latest) {
   for (;;) {
-    const Result<void> ready = co_await check_node_ready(env, data_dir);
+    const Result<void> ready = co_await check_node_ready(env, service, options);
     co_await yield();  // a cancelled request must not replace the cause
     *latest = ready;
     if (ready) co_return;
@@ -351,9 +367,9 @@ Task<Result<void>> restart_node(Env env, ServiceManager* service, daemon::NodeOp
   co_return Error{code, fmt::format("{} (log: {})", cause, service->log_command())};
 }
 
-Task<void> wait_for_node(Env env, std::string data_dir) {
+Task<void> wait_for_node(Env env, const ServiceManager* service, daemon::NodeOptions options) {
   Result<void> ready = unavailable("the API server does not answer");
-  co_await race(poll_node(env, data_dir, &ready), env.clock->sleep_for(kNodeTimeout));
+  co_await race(poll_node(env, service, &options, &ready), env.clock->sleep_for(kNodeTimeout));
   if (ready) co_return;
   print_out("\nThe node is not ready yet: {}\n", ready.error().message);
 }

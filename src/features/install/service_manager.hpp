@@ -67,7 +67,8 @@ Task<Result<void>> restart_control_plane(Env env, ServiceManager* service);
 Task<Result<void>> restart_node(Env env, ServiceManager* service, daemon::NodeOptions options,
                                 Attempts attempts);
 
-// Prints why a node stays unready, which is no failure: it may be waiting for a CNI plugin.
-Task<void> wait_for_node(Env env, std::string data_dir);
+// Waits until the node is ready and its kubelet listens. Prints why it stays unready, which is no
+// failure: it may be waiting for a CNI plugin.
+Task<void> wait_for_node(Env env, const ServiceManager* service, daemon::NodeOptions options);
 
 }  // namespace skiff::install

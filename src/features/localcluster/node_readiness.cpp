@@ -4,10 +4,10 @@
 
 #include <fstream>
 
-#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/node_checks.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -76,15 +76,8 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
   if (!object) co_return annotate(object.error(), "failed to read its Node");
   connected_ = true;
   if (stage == NodeStage::registered) co_return Result<void>();
-  const auto ready =
-      api::find_condition(api::corev1::Node(object.value()->root()).status(), "Ready");
-  if (!ready.is_set()) co_return unavailable("it is waiting for its pod network");
-  if (ready.status() != "True") co_return unavailable(ready.message());
-  // After a restart, a Node's stored status is Ready before its kubelet runs.
-  const auto response =
-      co_await admin_->request({.url = client::path_of(ref) + "/proxy/healthz", .timeout = 5s});
-  if (response && response->status == 200) co_return Result<void>();
-  co_return unavailable("its kubelet does not answer");
+  SKIFF_CO_CHECK(cmdutil::check_ready_condition(api::corev1::Node(object.value()->root())));
+  co_return co_await cmdutil::check_kubelet_answers(admin_.get(), node);
 }
 
 Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeStage stage,

@@ -183,6 +183,17 @@ def test_an_upgrade_keeps_the_previous_release_and_the_proxy(api):
     assert os.stat("/etc/skiff.env").st_mode & 0o077 == 0
 
 
+def test_a_repeated_installation_waits_for_the_kubelet(api):
+    """The Node is still Ready from before the restart. The kubelet's port refuses its first connections."""
+    rule = "tcp dport 10250 tcp flags syn quota until 300 bytes reject with tcp reset"
+    run("nft", "table ip slow { chain in { type filter hook input priority 0; " + rule + "; }; }")
+    try:
+        assert "not ready" not in run(INSTALLED, "install").stdout
+        api.expect(200, "GET", "/api/v1/nodes/box/proxy/healthz")
+    finally:
+        run("nft", "delete table ip slow")
+
+
 @pytest.mark.full
 def test_a_repeated_upgrade_keeps_the_previous_release(api):
     """Also if it is rolled back, here because the service does not start."""
