@@ -1,5 +1,6 @@
 """This build reads what earlier releases wrote: the files in tests/upgrade/formats/CLUSTER_VERSION. With --record, it
 first writes those of its own newest cluster version, which must not exist. Their keys protect nothing."""
+import base64
 import json
 import platform
 import re
@@ -8,6 +9,7 @@ import tarfile
 import pytest
 
 import sandbox
+import x509
 from api import ApiError
 from common import ROOT, run, wait_for
 from images import docker_archive, layer_of
@@ -123,6 +125,23 @@ def recordings(pytestconfig):
     return sorted(FORMATS.iterdir())
 
 
+def age_certificates(data):
+    """Makes a recording independent of the date: its CAs are valid, and all that they issued has expired."""
+    pki, kubeconfig = data / "pki", data / "kubeconfig"
+    for path in sorted(pki.glob("*.crt")):
+        ca = pki / ("front-proxy-ca" if path.stem.startswith("front-proxy") else "ca")
+        before = base64.b64encode(path.read_bytes())
+        own = "x509", "-in", path, "-signkey", path.with_suffix(".key")
+        if path.stem == ca.name:
+            path.write_text(x509.openssl(*own, "-days", "3650"))
+        else:
+            path.write_text(x509.openssl(*own, "-x509toreq", "-copy_extensions=copy"))
+            signer = "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key"
+            path.write_text(x509.openssl("x509", "-req", "-in", path, *signer, "-copy_extensions=copy", "-days=-1"))
+        if kubeconfig.exists():
+            kubeconfig.write_bytes(kubeconfig.read_bytes().replace(before, base64.b64encode(path.read_bytes())))
+
+
 def includes(found, expected):
     if isinstance(expected, dict):
         return all(key in found and includes(found[key], value) for key, value in expected.items())
@@ -145,6 +164,7 @@ def test_the_data_of_every_supported_version_is_read(recordings, source):
             for file in server.data.glob("state.db*"):
                 file.unlink()
             server.skiff("snapshot", "restore", directory / "single.snapshot")
+        age_certificates(server.data)
         found, expected = objects(server.start()), json.loads((directory / f"{name}.json").read_text())
         assert len(found) == 5 and includes(found, expected), directory  # a later release may add defaults
 
@@ -174,6 +194,7 @@ def test_the_local_cluster_of_every_supported_version_starts(recordings, source)
             for settings in user.clusters.rglob("cluster.yaml"):
                 text = settings.read_text()
                 settings.write_text(text.replace(re.search(r"^home: (.*)", text, re.M)[1], str(user.home)))
+            age_certificates(user.clusters / "kept/node-1")
             user.skiff("up kept")
         if source == "save":
             user.kubectl("delete secret kept")
