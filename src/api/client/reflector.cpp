@@ -2,6 +2,7 @@
 #include "skiff/api/client/reflector.hpp"
 
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/stale_caches.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::client {
@@ -11,7 +12,11 @@ constexpr std::int64_t kPageSize = 500;
 constexpr std::size_t kObjectsPerYield = 100, kBytesPerYield = 512 * 1024;
 constexpr Duration kInitialRetry = 100ms;
 constexpr Duration kMaxRetryDelay = 30s;
-constexpr Duration kHealthyWatch = 5s;  // a watch that lasts this long resets the backoff
+constexpr Duration kHealthyWatch = 5s;  // a watch that lasts this long counts as progress
+// Watches of one revision that may break at once, before a list skips what breaks them.
+constexpr int kMaxBrokenWatches = 5;
+// How long a cache may fail before it is reported. The second allows for a server's restart.
+constexpr Duration kStaleAfter = 10s, kStaleAfterOutage = 30s;
 
 std::string describe(const Ref& ref) {
   return ref.group.empty() ? ref.resource : ref.resource + "." + ref.group;
@@ -25,7 +30,44 @@ struct Reflector {
   WatchSink* sink;
   Backoff backoff;
   std::string revision;  // last observed resourceVersion
+  // Since the last progress of a watch. A list is none, because it is outdated at once.
+  std::optional<TimePoint> failing_since;
+  int broken_watches = 0;
+  StaleCacheReport stale;
 };
+
+// Whether `error` is about the connection or the server, so that a list would only add load.
+bool is_server_outage(const Error& error) {
+  if (has_cause(error, "ResourceVersionTooLarge")) return false;
+  return error.code == Code::unavailable || error.code == Code::timeout ||
+         error.code == Code::too_many_requests || error.code == Code::unauthorized;
+}
+
+void record_failure(Reflector* r, const Error& error) {
+  // A resource that is not served, such as that of an optional CRD, has no changes to miss.
+  if (error.code == Code::not_found) {
+    r->failing_since.reset();
+    r->stale.reset();
+    return;
+  }
+  const TimePoint now = r->env.clock->now();
+  if (!r->failing_since) r->failing_since = now;
+  if (now - *r->failing_since < (is_server_outage(error) ? kStaleAfterOutage : kStaleAfter)) return;
+  if (!r->stale) {
+    log::warn("client", "cache is stale",
+              {{"resource", describe(r->ref)},
+               {"duration", fmt::format("{}s", (now - *r->failing_since) / 1s)}});
+  }
+  r->stale = report_stale_cache(r->env, describe(r->ref), error.message);
+}
+
+void record_progress(Reflector* r) {
+  if (r->stale) log::info("client", "cache is current again", {{"resource", describe(r->ref)}});
+  r->stale.reset();
+  r->failing_since.reset();
+  r->broken_watches = 0;
+  r->backoff.reset();
+}
 
 void deliver(Reflector* r, std::vector<WatchEvent> events) {
   if (events.empty()) return;
@@ -38,38 +80,61 @@ void deliver(Reflector* r, std::vector<WatchEvent> events) {
   r->sink->on_progress(revision);
 }
 
-// Reads one stream until it breaks; true when the revision has expired.
-Task<bool> consume_watch(Reflector* r, std::unique_ptr<WatchStream> stream) {
+// Reads one stream until it breaks.
+Task<Error> consume_watch(Reflector* r, std::unique_ptr<WatchStream> stream) {
   for (;;) {
-    auto events = co_await stream->next();
-    if (!events) {
-      if (events.error().code == Code::expired) co_return true;
-      log::debug("client", "watch ended",
-                 {{"resource", describe(r->ref)}, {"error", events.error()}});
-      co_return false;
-    }
-    r->backoff.reset();
-    deliver(r, std::move(*events));
+    SKIFF_CO_TRY(std::vector<WatchEvent> events, co_await stream->next());
+    record_progress(r);
+    deliver(r, std::move(events));
   }
 }
 
+// The same after a report, which must also end if the resource has no changes.
+Task<Error> consume_watch_of_stale_cache(Reflector* r, std::unique_ptr<WatchStream> stream) {
+  const auto end_report = [](Reflector* reflector) -> Task<void> {
+    co_await reflector->env.clock->sleep_for(kHealthyWatch);
+    record_progress(reflector);
+    for (;;) co_await reflector->env.clock->sleep_for(24h);
+  };
+  const auto ended = co_await race_for(consume_watch(r, std::move(stream)), end_report(r));
+  co_return ended.value_or(Error{Code::canceled, "the watch was canceled"});
+}
+
+// Records the end of a watch that was open for `lasted`. True if it should be resumed.
+bool handle_watch_end(Reflector* r, const Error& error, Duration lasted) {
+  const bool expected = is_server_outage(error) || error.code == Code::expired;
+  if (expected && lasted >= kHealthyWatch) record_progress(r);
+  record_failure(r, error);
+  if (expected && ++r->broken_watches < kMaxBrokenWatches) {
+    log::debug("client", "watch ended", {{"resource", describe(r->ref)}, {"error", error}});
+    return error.code != Code::expired;
+  }
+  log::warn("client", "watch failed", {{"resource", describe(r->ref)}, {"error", error}});
+  r->broken_watches = 0;
+  return false;
+}
+
 // Watches from r->revision on; returns when a new list is needed.
-Task<void> watch_until_expired(Reflector* r) {
+Task<void> watch_until_relist(Reflector* r) {
   for (;;) {
     ListOptions options;
     options.label_selector = r->options.label_selector;
     options.field_selector = r->options.field_selector;
     options.resource_version = r->revision;
     options.bookmarks = true;
-    const TimePoint started = r->env.clock->now();
     auto stream = co_await r->client->watch(r->ref, options);
     if (stream) {
-      if (co_await consume_watch(r, std::move(*stream))) co_return;
-      if (r->env.clock->now() - started >= kHealthyWatch) r->backoff.reset();
+      const TimePoint opened = r->env.clock->now();
+      const auto consume = r->stale ? consume_watch_of_stale_cache : consume_watch;
+      const Error ended = co_await consume(r, std::move(*stream));
+      if (co_await stop_requested()) co_return;
+      if (!handle_watch_end(r, ended, r->env.clock->now() - opened)) co_return;
     } else {
+      record_failure(r, stream.error());
       if (stream.error().code == Code::expired) co_return;
       log::warn("client", "failed to start watch",
                 {{"resource", describe(r->ref)}, {"error", stream.error()}});
+      if (!is_server_outage(stream.error())) co_return;
     }
     co_await r->env.clock->sleep_for(r->backoff.next(*r->env.random));
   }
@@ -117,12 +182,13 @@ Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchS
     const Result<std::string> listed = co_await list_into(client, r.ref, r.options, sink);
     if (listed) {
       r.revision = *listed;
-      co_await watch_until_expired(&r);
-      log::debug("client", "watch expired, listing again", {{"resource", describe(r.ref)}});
-      // Backs off in case every watch expires immediately.
+      co_await watch_until_relist(&r);
+      log::debug("client", "listing again", {{"resource", describe(r.ref)}});
+      // Backs off in case every watch fails immediately.
       co_await env.clock->sleep_for(r.backoff.next(*env.random));
       continue;
     }
+    record_failure(&r, listed.error());
     sink->list_failed(listed.error());
     log::warn("client", "list failed", {{"resource", describe(r.ref)}, {"error", listed.error()}});
     co_await env.clock->sleep_for(r.backoff.next(*env.random));

@@ -55,9 +55,10 @@ struct Supervisor::State {
   Supervisor* owner = nullptr;
   asio::io_context* loop = nullptr;
   Env env;
-  std::mutex mutex;  // guards the two maps, but not the components
+  std::mutex mutex;  // guards the three maps, but not the components
   std::map<std::string, ComponentState, std::less<>> components;
   std::map<std::string, std::string> failures;  // errors by component
+  std::map<std::string, std::weak_ptr<std::string>> cache_errors;
   std::atomic<bool> restart_enabled = true;
   IncidentHandler on_incident;
   std::atomic<bool> has_activity_hook = false;  // spares each activity a lock

@@ -2,6 +2,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/merge_patch.hpp"
+#include "skiff/lib/base/stale_caches.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/pki/certificate.hpp"
@@ -13,6 +14,22 @@ namespace {
 
 constexpr Duration kProblemsPeriod = 10s;
 
+// One for all caches of the process, because they tend to fail together.
+NodeProblems::Problem stale_cache_problem(const Env& env) {
+  constexpr std::size_t kMaxNamed = 5, kMaxErrorLength = 500;
+  const auto stale = stale_caches(env);
+  if (stale.empty()) return {};
+  std::vector<std::string> names;
+  for (const auto& [name, error] : stale) {
+    if (names.size() < kMaxNamed) names.push_back(name);
+  }
+  if (stale.size() > kMaxNamed)
+    names.push_back(fmt::format("and {} more", stale.size() - kMaxNamed));
+  return {fmt::format("the cache of {} is stale, so changes may not take effect: {:.{}}",
+                      join(names, ", "), stale.begin()->second, kMaxErrorLength),
+          "remove the cause, which that node's log names; skiff retries"};
+}
+
 }  // namespace
 
 void NodeProblems::add(Problem problem) {
@@ -21,6 +38,8 @@ void NodeProblems::add(Problem problem) {
 
 cmdutil::StatusWarnings NodeProblems::current() const {
   cmdutil::StatusWarnings out;
+  if (Problem stale = stale_cache_problem(env_); !stale.what.empty())
+    out.push_back(std::move(stale));
   for (const auto& source : sources_) {
     Problem problem = source();
     if (!problem.what.empty()) out.push_back(std::move(problem));
@@ -53,7 +72,9 @@ Task<void> NodeProblems::run() {
     node_expected_ = node_expected_ || node || env_.clock->now() >= registered_by;
     const cmdutil::StatusWarnings problems = current();
     const std::string text = problems.empty() ? "" : api::record_json(problems);
-    if (node && node->annotations()[kProblemsAnnotation] != text) {
+    // The cache of the Node may be among those that fail.
+    if (node ? node->annotations()[kProblemsAnnotation] != text
+             : node_expected_ && !nodes_->untyped().synced() && !text.empty()) {
       api::Document<api::corev1::Node> patch;
       api::patch_annotation(patch.edit().metadata(), kProblemsAnnotation, text);
       const auto done =

@@ -28,10 +28,11 @@ class WatchSink {
 // Passes one list to `sink`, and returns its resourceVersion.
 Task<Result<std::string>> list_into(Client* client, Ref ref, ListOptions options, WatchSink* sink);
 
-// Runs until cancelled. Lists in pages (options.limit, 500 when 0), watches from there, resumes a
-// broken watch from the last revision seen, lists again when that revision has expired. Errors are
-// logged and tried again after a back-off of 100 ms doubling to 30 s, with jitter from env.random.
-// `client` and `sink` outlive the task.
+// Runs until cancelled. Lists in pages (options.limit, 500 when 0) and watches from there. After an
+// outage, it resumes from the last revision seen. After other errors, or if the watch keeps
+// breaking, it lists again. Errors are logged and retried after a back-off of 100 ms doubling to
+// 30 s, with jitter from env.random; lasting ones appear in stale_caches(env). `client` and `sink`
+// outlive the task.
 Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchSink* sink);
 
 // The numeric resourceVersion `text`; 0 when it is not a number.

@@ -4,6 +4,8 @@
 #include "support/loop.hpp"
 
 #include "skiff/api/client/informer.hpp"
+#include "skiff/lib/base/stale_caches.hpp"
+#include "skiff/lib/base/supervisor.hpp"
 
 namespace informer_test {
 
@@ -83,6 +85,43 @@ TEST_CASE("a broken watch resumes without a new list") {
   f.loop.run(1min);
   CHECK(f.take() == "+one ");
   CHECK(f.api.lists == lists);
+}
+
+TEST_CASE("a watch that cannot pass an event lists again") {
+  Fixture f;
+  f.start();
+  const std::size_t lists = f.api.lists;
+  SECTION("an event that cannot be decoded") {
+    f.api.break_watches(bad_request("exceeded max depth"), false);
+    f.loop.run(1s);
+  }
+  SECTION("a connection that breaks each time") {
+    for (int i = 0; i < 10; ++i) {
+      f.api.break_watches(unavailable("connection reset"), false);
+      f.loop.run(1s);
+    }
+  }
+  CHECK(f.api.lists == lists + 1);
+}
+
+TEST_CASE("a cache is reported for as long as it fails") {
+  Loop loop;
+  const Supervisor supervisor(loop.env);
+  const Env& env = supervisor.env();
+  FakeClient api(env);
+  Tasks tasks(loop);
+  std::optional<Informer> informer(std::in_place, env, api, kPods);
+  api.list_errors["pods"] = {Code::forbidden, "denied"};
+  informer->start_scoped(tasks.group);
+  loop.run(5s);
+  CHECK(stale_caches(env).empty());
+  loop.run(1min);
+  CHECK(stale_caches(env)["pods"] == "denied");
+  SECTION("it recovers, and no event follows") { api.list_errors.clear(); }
+  SECTION("its resource is removed") { api.list_errors["pods"] = {Code::not_found, "unknown"}; }
+  SECTION("it is no longer needed") { informer.reset(); }
+  loop.run(1min);
+  CHECK(stale_caches(env).empty());
 }
 
 TEST_CASE("an expired watch relists and reports the differences") {
