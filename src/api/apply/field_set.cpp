@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "skiff/api/json_skip.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api {
@@ -189,7 +190,7 @@ std::string format_step(std::string_view step) {
 
 Result<FieldSet> FieldSet::read(std::string_view fields_v1, bool canonical) {
   Node root;
-  SKIFF_CHECK(FieldSetReader(fields_v1, canonical).read(root, ParseLimits().max_depth));
+  SKIFF_CHECK(FieldSetReader(fields_v1, canonical).read(root, kStoredLimits.max_depth));
   return std::move(root.children);
 }
 

@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "skiff/api/json_skip.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -56,7 +57,7 @@ Result<Managers> read_managers(std::string_view json,
                                const std::function<bool(const Manager&)>& needed) {
   if (json.empty()) return Managers();
   const auto parse = [](std::string_view text) -> Result<Managers> {
-    SKIFF_TRY(const Value list, parse_json(text, {.max_bytes = SIZE_MAX}));
+    SKIFF_TRY(const Value list, parse_stored_json(text));
     return read_managers(list, true);
   };
   // Within a string, the quotes would be escaped.

@@ -8,6 +8,7 @@
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/client/watch_line.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
 namespace skiff::client {
@@ -15,6 +16,9 @@ namespace {
 
 constexpr std::size_t kMaxEventBytes = 16U << 20U;
 constexpr std::size_t kConcurrentWrites = 8;
+// Servers send a bookmark about once a minute. TCP does not notice a proxy that has stopped
+// forwarding.
+constexpr Duration kMaxSilenceWithBookmarks = 5min;
 
 void add_if(http::Query& query, const char* key, const std::string& value) {
   if (!value.empty()) query.add(key, value);
@@ -60,7 +64,7 @@ std::string_view media_type(api::PatchType type) {
 }
 
 Result<ObjectPtr> parse_object(std::string body) {
-  SKIFF_TRY(const Value checked, api::parse_json(body));
+  SKIFF_TRY(const Value checked, api::parse_stored_json(body));
   if (!checked.is_object()) return Error{Code::internal, "the server's response is not an object"};
   auto owner = std::make_shared<const std::string>(std::move(body));
   const std::string_view json = *owner;
@@ -97,8 +101,12 @@ class ServerSession {
 // Parses a watch response, which has one JSON event per line.
 class LineStream final : public WatchStream {
  public:
-  LineStream(std::unique_ptr<http::ResponseStream> stream, std::shared_ptr<ServerSession> session)
-      : stream_(std::move(stream)), session_(std::move(session)) {}
+  LineStream(Clock& clock, std::unique_ptr<http::ResponseStream> stream,
+             std::shared_ptr<ServerSession> session, std::optional<Duration> max_silence)
+      : clock_(clock),
+        stream_(std::move(stream)),
+        session_(std::move(session)),
+        max_silence_(max_silence) {}
 
   Task<Result<std::vector<WatchEvent>>> next() override {
     std::vector<WatchEvent> events;
@@ -113,7 +121,9 @@ class LineStream final : public WatchStream {
       if (buffer_.size() > kMaxEventBytes) {
         co_return Error{Code::too_large, "a watch event is larger than 16 MiB"};
       }
-      SKIFF_CO_CHECK(co_await ServerSession::run(session_, read_more()));
+      auto read =
+          max_silence_ ? with_timeout(clock_, *max_silence_, "watch", read_more()) : read_more();
+      SKIFF_CO_CHECK(co_await ServerSession::run(session_, std::move(read)));
     }
   }
 
@@ -145,8 +155,10 @@ class LineStream final : public WatchStream {
     return error;
   }
 
+  Clock& clock_;
   std::unique_ptr<http::ResponseStream> stream_;
   std::shared_ptr<ServerSession> session_;
+  std::optional<Duration> max_silence_;
   std::string buffer_;
   std::size_t scanned_ = 0;  // no newline before this
   std::optional<Error> failed_;
@@ -155,7 +167,7 @@ class LineStream final : public WatchStream {
 }  // namespace
 
 Result<WatchEvent> event_from_line(std::string_view line) {
-  SKIFF_TRY(Value doc, api::parse_json(line, {.max_bytes = kMaxEventBytes, .max_depth = 1000}));
+  SKIFF_TRY(Value doc, api::parse_stored_json(line));
   const api::metav1::WatchEvent received(doc);
   const auto& type = received.type();
   if (type == "ERROR") return error_from_status(received.object());
@@ -233,6 +245,7 @@ struct HttpClient::State {
     http::ClientRequest request;
     request.method = method;
     request.url = std::move(url);
+    request.max_body = api::kMaxListBytes;
     if (!body.empty()) {
       request.headers.add("Content-Type", std::move(content_type));
       request.body = std::move(body);
@@ -280,8 +293,7 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
   SKIFF_CO_TRY(
       const std::string body,
       co_await state_->call(http::Method::get, with_query(ref, query_of(options)), "", ""));
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  SKIFF_CO_TRY(Value doc, api::parse_json(body, limits));
+  SKIFF_CO_TRY(Value doc, api::parse_stored_json(body));
   List out;
   const api::metav1::PartialObjectMetadataList list(doc);
   out.resource_version = list.metadata().resource_version();
@@ -313,7 +325,10 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
     co_return error_from_response(status, body);
   }
-  co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream), session));
+  const auto max_silence =
+      options.bookmarks ? std::optional(kMaxSilenceWithBookmarks) : std::nullopt;
+  co_return std::unique_ptr<WatchStream>(
+      std::make_unique<LineStream>(*state_->env.clock, std::move(stream), session, max_silence));
 }
 
 Task<Result<ObjectPtr>> HttpClient::create(Ref ref, Value object, WriteOptions options) {

@@ -8,6 +8,7 @@
 #include <memory>
 
 #include "codec/json_text.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -46,7 +47,7 @@ struct JsonHandler {
 class JsonReader {
  public:
   // RapidJSON recurses, so every handler must stop at this depth.
-  static constexpr std::size_t kMaxDepth = 4000;
+  static constexpr std::size_t kMaxDepth = kStoredLimits.max_depth;
 
   explicit JsonReader(std::string_view text SKIFF_LIFETIMEBOUND);
 

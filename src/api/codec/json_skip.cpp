@@ -1,8 +1,10 @@
 #include "skiff/api/json_skip.hpp"
 
+#include <algorithm>
 #include <cstring>
 
 #include "codec/json_text.hpp"
+#include "skiff/api/stored_json.hpp"
 
 namespace skiff::api {
 namespace {
@@ -53,6 +55,17 @@ std::size_t skip_json_value(std::string_view json, std::size_t at) {
     if ((c == '}' || c == ']') && --depth == 0) return at;
   }
   return json.size();
+}
+
+std::size_t json_depth(std::string_view json) {
+  std::size_t depth = 0, deepest = 0;
+  for (std::size_t at = 0; at < json.size();) {
+    const char c = json[at];
+    at = c == '"' ? skip_json_string(json, at) : at + 1;
+    if (c == '{' || c == '[') deepest = std::max(deepest, ++depth);
+    if (c == '}' || c == ']') --depth;
+  }
+  return deepest;
 }
 
 }  // namespace skiff::api

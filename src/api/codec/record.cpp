@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -130,8 +131,9 @@ void json_name(JsonFields& f, std::size_t& index, std::span<const std::string_vi
 }
 
 Result<Value> read_json_file(const std::string& path) {
-  SKIFF_TRY(const std::string text, files::read(path));
-  Result<Value> document = parse_json(text);
+  constexpr std::size_t kMaxBytes = 64U << 20U;  // checkpoints hold parts of API objects
+  SKIFF_TRY(const std::string text, files::read(path, kMaxBytes));
+  Result<Value> document = parse_stored_json(text);
   if (!document) return annotate(document.error(), path);
   return document;
 }

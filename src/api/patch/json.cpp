@@ -2,6 +2,7 @@
 #include <optional>
 
 #include "skiff/api/patch.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -9,7 +10,6 @@ namespace skiff::api {
 namespace {
 
 constexpr std::size_t kMaxOperations = 10'000;
-constexpr std::size_t kMaxDepth = 1000;             // ParseLimits' default
 constexpr std::size_t kMaxCopiedBytes = 3U << 20U;  // "copy" could double a document every time
 // A short operation can traverse or shift a large value. Traversal costs Value::footprint().
 constexpr std::size_t kMaxPatchCost = 256U << 20U;
@@ -133,7 +133,7 @@ Value* JsonPatch::parent_of(const Pointer& path) noexcept {
 }
 
 Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view op) {
-  if (path.tokens.size() + value.depth() > kMaxDepth) {
+  if (path.tokens.size() + value.depth() > kMaxObjectDepth) {
     return invalid(std::string(op) + " operation does not apply: exceeded max depth");
   }
   if (path.tokens.empty()) {
@@ -183,7 +183,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view op) {
 // RFC 6902 requires the target to exist, but upstream also accepts an absent object member, and
 // clients rely on that.
 Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
-  if (path.tokens.size() + value.depth() > kMaxDepth) {
+  if (path.tokens.size() + value.depth() > kMaxObjectDepth) {
     return invalid("replace operation does not apply: exceeded max depth");
   }
   if (path.tokens.empty()) {

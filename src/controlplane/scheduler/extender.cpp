@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/record.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/scheduler/plugin.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/http/proxy.hpp"
@@ -115,7 +116,7 @@ Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
     co_return Error{Code::unavailable, fmt::format("failed {} with extender at URL {}, code {}",
                                                    verb, options_.url, result->status)};
   }
-  co_return api::parse_json(result->body);
+  co_return api::parse_stored_json(result->body);
 }
 
 Value Extender::arguments(const PodInfo& pod, const ExtenderNodes& nodes) const {

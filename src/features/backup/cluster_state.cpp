@@ -5,6 +5,7 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/program/membership/shared_tokens.hpp"
 #include "skiff/storage/store/data_keys.hpp"
@@ -112,8 +113,7 @@ void filter_objects(ClusterState& state, const api::ResourceName& resource,
       {api::find_resource(resource.group, resource.version, resource.resource), "", "", ""});
   for (Record& record : state.records) {
     if (!keys.contains(record.item->key)) continue;
-    const auto stored =
-        api::parse_json(record.item->value, {.max_bytes = SIZE_MAX, .max_depth = 1000});
+    const auto stored = api::parse_stored_json(record.item->value);
     if (!stored || !stored->is_object()) continue;
     api::Value object = *stored;
     if (!change(object)) {

@@ -13,6 +13,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -120,7 +121,7 @@ bool is_volatile(std::string_view key) {
 }
 
 Result<void> parse_state_line(const std::string& line, State* state) {
-  SKIFF_TRY(const Value doc, api::parse_json(line, {.max_bytes = SIZE_MAX, .max_depth = 1000}));
+  SKIFF_TRY(const Value doc, api::parse_stored_json(line));
   if (state->revision == 0) {
     SKIFF_TRY(const StateHeader header, api::decode_record<StateHeader>(doc));
     state->revision = header.revision;

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 
 #include "commands.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/check.hpp"
@@ -105,7 +106,8 @@ std::string journal() {
 }
 
 Task<std::string> get_text(client::HttpClient* client, std::string path) {
-  const auto response = co_await client->request({.url = std::move(path), .timeout = 30s});
+  const auto response = co_await client->request(
+      {.url = std::move(path), .timeout = 30s, .max_body = api::kMaxListBytes});
   co_return response ? response->body : "unavailable: " + response.error().message + "\n";
 }
 

@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -63,8 +64,7 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
   SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
   SKIFF_TRY(const std::string text, keys_.decrypt(kEncryptionContext, encrypted));
-  const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
-  SKIFF_TRY(api::Value in, api::parse_json(text, limits));
+  SKIFF_TRY(api::Value in, api::parse_stored_json(text));
   SKIFF_TRY(ResponseFile file, api::decode_record<ResponseFile>(in));
   auto out = std::make_shared<CachedResponse>(std::move(file.response));
   if (path != path_of(out->key)) return invalid("the write was interrupted");

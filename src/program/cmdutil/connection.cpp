@@ -1,5 +1,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 
+#include "skiff/api/stored_json.hpp"
+
 namespace skiff::cmdutil {
 namespace {
 
@@ -44,12 +46,13 @@ Result<api::Value> json_of(const Result<http::ClientResponse>& response) {
   if (!response) return response.error();
   if (response->status / 100 != 2)
     return client::error_from_response(response->status, response->body);
-  return api::parse_json(response->body, {.max_bytes = SIZE_MAX, .max_depth = 1000});
+  return api::parse_stored_json(response->body);
 }
 
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body) {
-  http::ClientRequest request{.method = method, .url = std::move(path), .timeout = 60s};
+  http::ClientRequest request{
+      .method = method, .url = std::move(path), .timeout = 60s, .max_body = api::kMaxListBytes};
   if (!body.empty()) request.headers.add("Content-Type", "application/json");
   request.body = std::move(body);
   co_return json_of(co_await client->request(std::move(request)));
@@ -66,7 +69,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> open_stream(client::HttpClie
 
 Task<Result<api::Value>> get_json(client::HttpClient* client, std::string path,
                                   std::string accept) {
-  http::ClientRequest request{.url = std::move(path)};
+  http::ClientRequest request{.url = std::move(path), .max_body = api::kMaxListBytes};
   request.headers.add("Accept", std::move(accept));
   co_return json_of(co_await client->request(std::move(request)));
 }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/wellknown/load_balancer.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -21,7 +22,7 @@ using ServiceOrIngress = api::corev1::Service;
 Value without_builtin_balancer(const api::Object& object) {
   using wellknown::kLoadBalancerFinalizer;
   Value next = object.root();
-  const Result<Value> full = api::parse_json(object.json());  // root() omits managedFields
+  const Result<Value> full = api::parse_stored_json(object.json());  // root() omits managedFields
   if (!full) return next;
   const auto editor = api::edit<ServiceOrIngress>(next);
   for (const auto entry : ServiceOrIngress(*full).metadata().managed_fields()) {

@@ -1,6 +1,7 @@
 #include "loopback_client.hpp"
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/api/stored_json.hpp"
 
 namespace skiff::server {
 namespace {
@@ -36,7 +37,7 @@ class BufferedExchange : public http::Exchange {
     const std::string body = http::join(response_.body);
     if (!responded_ || aborted_) return Error{Code::unavailable, "the response is incomplete"};
     if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
-    return api::parse_json(body, {.max_bytes = kMaxResponse});
+    return api::parse_stored_json(body);
   }
 
  protected:

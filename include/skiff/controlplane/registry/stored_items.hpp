@@ -16,6 +16,9 @@ bool is_stored_as_other(const api::Resource& served);
 // Returns a stored item as `served` shows it, or a valid substitute if the record is corrupt.
 ItemPtr checked_item(const api::Resource& served, const ItemPtr& item);
 
+// The document of a stored object. Fails only if the record is corrupt, and logs that.
+Result<api::Value> parse_item(const store::Item& item);
+
 // For PagingOptions::summarize: what tables, selectors and metadata lists need of a large object.
 // That is a Secret or ConfigMap with empty values, a CRD with an empty spec, or a custom resource
 // without its large parts. Other kinds have none, nor has an object of which much would remain.

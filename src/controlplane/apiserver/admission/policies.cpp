@@ -8,6 +8,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -156,7 +157,7 @@ void Policies::apply(const store::Item& item, bool erased) {
   policies_.erase(item.key);
   bindings_.erase(item.key);
   if (erased) return;
-  const auto parsed = api::parse_json(item.value);
+  const auto parsed = registry::parse_item(item);
   if (!parsed) return;
   if (!binding) {
     policies_.emplace(item.key, std::make_shared<const Policy>(compile(*parsed, mutating)));

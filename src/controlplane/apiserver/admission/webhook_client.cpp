@@ -2,6 +2,7 @@
 
 #include "common/webhook_request.hpp"
 #include "proxy/service_resolver.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/proxy.hpp"
@@ -12,7 +13,10 @@ namespace {
 using api::Value;
 using api::admissionregistrationv1::WebhookClientConfig;
 
-constexpr std::size_t kMaxResponse = 6 * 1024 * 1024;
+// A response may repeat the objects of its request. Go escapes some characters as six bytes, and a
+// patch is also in base64.
+constexpr std::size_t kResponseBytes = 6 * 1024 * 1024, kResponseBytesPerRequestByte = 8;
+constexpr api::ParseLimits kResponseLimits{SIZE_MAX, 2 * api::kMaxObjectDepth};
 constexpr std::int64_t kDefaultWebhookPort = 443;
 
 }  // namespace
@@ -67,7 +71,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   request.headers.add("Accept", "application/json");
   request.body = api::to_json(review);
   request.timeout = timeout;
-  request.max_body = kMaxResponse;
+  request.max_body = kResponseBytes + kResponseBytesPerRequestByte * request.body.size();
   const std::shared_ptr<http::Client> client =
       client_for(WebhookClientConfig(config).ca_bundle(), to.server_name);
   const auto transport = [&](http::ClientRequest r) {
@@ -90,7 +94,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
         Code::internal,
         fmt::format("failed to call webhook: the server returned status {}", response->status)};
   }
-  auto parsed = api::parse_json(response->body, {.max_bytes = kMaxResponse});
+  auto parsed = api::parse_json(response->body, kResponseLimits);
   if (!parsed) co_return failed("the response is not valid JSON: " + parsed.error().message);
   co_return std::move(*parsed);
 }

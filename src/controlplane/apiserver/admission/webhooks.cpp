@@ -7,7 +7,9 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -145,7 +147,7 @@ Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
 void Webhooks::apply(const store::Item& item, bool erased) {
   if (!item.key.starts_with(kMutating) && !item.key.starts_with(kValidating)) return;
   by_key_.erase(item.key);
-  const auto parsed = erased ? Result<Value>(Value()) : api::parse_json(item.value);
+  const auto parsed = erased ? Result<Value>(Value()) : registry::parse_item(item);
   if (!parsed) return;
   std::vector<WebhookPtr> hooks;
   for (const auto hook :
@@ -260,7 +262,7 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
   const auto& encoded = AdmissionResponse(call->response).patch();
   if (encoded.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
-  SKIFF_CO_TRY(const Value patch, api::parse_json(text));
+  SKIFF_CO_TRY(const Value patch, api::parse_stored_json(text));
   if (patch.empty() || !call->request->object) co_return Result<void>();
   const Value before = call->versioned.object;
   Value next = as_sent(before);

@@ -4,6 +4,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -35,7 +36,7 @@ void Aggregator::apply(const store::Item& item, bool erased) {
   const ApiServicePtr old = before == by_name_.end() ? nullptr : before->second;
   auto next = std::make_shared<ApiService>();
   if (!erased) {
-    const auto parsed = api::parse_json(item.value);
+    const auto parsed = registry::parse_item(item);
     if (!parsed) return;
     next->name = name;
     next->spec = APIService(*parsed).spec().json();

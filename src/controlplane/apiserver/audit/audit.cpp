@@ -6,6 +6,7 @@
 #include "common/request_info.hpp"
 #include "common/user_info.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -87,9 +88,9 @@ Value document_of(std::string_view type, std::string_view body) {
   if (type.starts_with("application/vnd.kubernetes.protobuf")) {
     parsed = protobuf::parse_body(body);
   } else if (type.find("json") != std::string_view::npos || type.empty()) {
-    parsed = api::parse_json(body, {.max_bytes = 64U << 20U});
+    parsed = api::parse_stored_json(body);
   } else if (type.find("yaml") != std::string_view::npos) {
-    parsed = api::parse_yaml(body);
+    parsed = api::parse_yaml(body, api::kStoredLimits);
   }
   return parsed ? std::move(*parsed) : Value();
 }

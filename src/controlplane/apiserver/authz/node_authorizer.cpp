@@ -8,6 +8,7 @@
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/controlplane/apiserver/attributes.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -62,7 +63,7 @@ void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool er
     uses.by_pod.erase(old);
   }
   if (erased) return;
-  const auto parsed = api::parse_json(pod.value);
+  const auto parsed = registry::parse_item(pod);
   if (!parsed) return;
   std::vector<std::string> now = api::referenced_objects(*parsed);
   for (const std::string& reference : now) ++uses.count[reference];

@@ -3,6 +3,7 @@
 
 #include "common/request_info.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -130,7 +131,7 @@ void Rbac::apply(const store::Item& item, bool erased) {
     roles_.erase(item.key);
   }
   if (erased) return;
-  const auto parsed = api::parse_json(item.value);
+  const auto parsed = registry::parse_item(item);
   if (!parsed) return;
   const Value& doc = *parsed;
   if (!binding) {

@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <cmath>
 
+#include "skiff/controlplane/registry/stored_items.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -147,7 +149,7 @@ void FlowControl::apply(const store::Item& item, bool erased) {
   stale_ = true;
   documents_.erase(item.key);
   if (erased) return;
-  auto parsed = api::parse_json(item.value);
+  auto parsed = registry::parse_item(item);
   if (parsed) documents_.emplace(item.key, std::move(*parsed));
 }
 

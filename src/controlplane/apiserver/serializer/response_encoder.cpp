@@ -4,6 +4,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -143,7 +144,7 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
   const auto text = std::make_shared<const std::string>(http::join(json));
   if (form.encoding == Encoding::protobuf)
     return protobuf::write_body(api::Object::wrap(text, *text));
-  const auto parsed = api::parse_json(*text, {.max_bytes = SIZE_MAX});
+  const auto parsed = api::parse_stored_json(*text);
   if (!parsed) return json;
   if (form.encoding == Encoding::yaml) return {api::to_yaml(*parsed)};
   return {api::to_json(*parsed, 2) + "\n"};

@@ -5,21 +5,22 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 
 namespace skiff::registry {
 namespace {
 
-constexpr api::ParseLimits kNoParseLimits{.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX};
-
 // Parses members into `doc` until one is malformed or repeated. True if none is.
 bool parse_intact_members(std::string_view json, api::Value& doc) {
   std::set<std::string> seen;
   return scan::members(json, [&](std::string_view raw_name, std::string_view raw_value) {
-    const auto name = api::parse_json(raw_name, kNoParseLimits);
-    auto value = api::parse_json(raw_value, kNoParseLimits);
+    const auto name = api::parse_stored_json(raw_name);
+    auto value = api::parse_stored_json(raw_value);
     if (!name || !value || !seen.insert(name->as_string()).second) return false;
     doc.mutable_members().push_back(
         {api::Name(std::string_view(name->as_string())), std::move(*value)});
@@ -52,6 +53,15 @@ bool is_undecodable(const store::Item& item) {
   if (!item.value.starts_with("{\"") || object->root().empty()) return true;
   intact.store(true, std::memory_order_relaxed);
   return false;
+}
+
+Result<api::Value> parse_item(const store::Item& item) {
+  Result<api::Value> doc = api::parse_stored_json(item.value);
+  if (!doc) {
+    log::error("registry", "failed to decode a stored object; replace or delete it",
+               {{"key", item.key}, {"error", doc.error()}});
+  }
+  return doc;
 }
 
 store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& item) {

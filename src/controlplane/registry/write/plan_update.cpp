@@ -10,6 +10,7 @@
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/sharing.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/offload.hpp"
@@ -448,7 +449,8 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   const Value& patch = write.object;
   if (mentions_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = plan.decoded->managed_fields();
-    SKIFF_TRY(Value list, api::parse_json(managed.empty() ? std::string_view("[]") : managed));
+    SKIFF_TRY(Value list,
+              api::parse_stored_json(managed.empty() ? std::string_view("[]") : managed));
     edit_metadata(doc).set_managed_fields(api::ListView<api::metav1::ManagedFieldsEntry>(list));
   }
   switch (write.patch_type) {

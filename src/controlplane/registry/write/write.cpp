@@ -2,6 +2,7 @@
 #include "write/write.hpp"
 
 #include "core/errors.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "storage/conversion.hpp"
@@ -26,7 +27,7 @@ class WriteRequest {
 
   Result<Write> copy() const {
     Write write = head_;
-    SKIFF_TRY(write.object, api::parse_json(body_, {.max_bytes = body_.size()}));
+    SKIFF_TRY(write.object, api::parse_stored_json(body_));
     return write;
   }
 
@@ -131,6 +132,23 @@ AdmissionPlugin* next_to_prepare(const Core& core, const Write& write, const Wri
   return nullptr;
 }
 
+// A request within its own limit can still give a deeper object, through managedFields, defaults,
+// admission or JSON inside protobuf. An object that is too deep already must stay writable.
+Result<void> check_depth(const Plan& plan) {
+  if (!plan.op || plan.removed) return {};
+  const std::string_view json = plan.op->value;
+  const auto opens_level = [](char c) { return c == '{' || c == '['; };
+  // Counting is much faster than following the strings.
+  if (std::cmp_less_equal(std::ranges::count_if(json, opens_level), api::kMaxObjectDepth))
+    return {};
+  const std::size_t depth = api::json_depth(json);
+  if (depth <= api::kMaxObjectDepth) return {};
+  if (plan.replaces && depth <= api::json_depth(plan.replaces->value)) return {};
+  return bad_request(
+      fmt::format("the object would exceed the max depth of {}, counting its managedFields",
+                  api::kMaxObjectDepth));
+}
+
 // Turns the plan into the argument of Store::commit(), which must follow without suspending. A Raft
 // leader then checks it in its own term, instead of forwarding it to its successor.
 Result<std::vector<store::Op>> take_transaction(Core& core, const WriteContext& context,
@@ -186,6 +204,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     } catch (...) {
       planned = contain_exception(core->env, "registry", write.target.resource->plural);
     }
+    if (planned) planned = check_depth(plan);
     if (planned && plan.op && !plan.dry_run) {
       const std::string key = plan.op->key;
       SKIFF_CO_TRY(auto transaction, take_transaction(*core, context, plan));
