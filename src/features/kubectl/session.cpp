@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "output.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -82,7 +83,7 @@ constexpr std::size_t kMaxManifestBytes = 256U << 20U;
 
 Result<void> read_stream(const std::string& name, const std::string& text,
                          std::vector<Value>& out) {
-  auto documents = api::parse_yaml_stream(text, {kMaxManifestBytes, 1000});
+  auto documents = api::parse_yaml_stream(text, {kMaxManifestBytes, api::kStoredLimits.max_depth});
   if (!documents) return annotate(documents.error(), "error parsing " + name);
   for (Value& d : *documents) {
     if (TypeMeta(d).kind() == "List") {

@@ -2,6 +2,7 @@
 
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
@@ -131,7 +132,7 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
     if (text) print_err("Warning: {}\n", text->as_string());
   }
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  co_return api::parse_json(response.body, {1U << 28U, 1000});
+  co_return api::parse_stored_json(response.body);
 }
 
 Task<Result<void>> create_and_print(Session* s, Value object, std::string operation) {

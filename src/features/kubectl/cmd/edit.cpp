@@ -9,6 +9,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -69,8 +70,8 @@ Task<Result<void>> edit_one(Session* s, Target target) {
   if (run_shell(editor + " " + cmdutil::shell_word(file)) != 0)
     co_return bad_request("the editor failed: " + editor);
   SKIFF_CO_TRY(const std::string text, files::read(file));
-  SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
-  SKIFF_CO_TRY(const Value edited, api::parse_yaml(text));
+  SKIFF_CO_TRY(const Value old, api::parse_yaml(before, api::kStoredLimits));
+  SKIFF_CO_TRY(const Value edited, api::parse_yaml(text, api::kStoredLimits));
   if (edited.is_null() || edited == old) {
     print_out("Edit cancelled, no changes made.\n");
     co_return Result<void>();

@@ -4,6 +4,7 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -204,6 +205,7 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
 Task<Result<int>> print_raw(Session* s) {
   http::ClientRequest request{.url = s->request.options.raw};
   request.headers.add("Accept", "application/json");
+  request.max_body = api::kMaxListBytes;
   SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   write_data(response.body);
@@ -301,7 +303,7 @@ Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions
     if (chunk.empty()) co_return 0;
     buffer += chunk;
     for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
-      SKIFF_CO_TRY(const Value event, api::parse_json(buffer.substr(0, end), {1U << 28U, 1000}));
+      SKIFF_CO_TRY(const Value event, api::parse_stored_json(buffer.substr(0, end)));
       buffer.erase(0, end + 1);
       const WatchEvent view(event);
       if (view.type() == "ERROR") co_return client::error_from_status(view.object());
