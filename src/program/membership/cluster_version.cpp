@@ -10,11 +10,10 @@
 #include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/watches.hpp"
+#include "startup_retry.hpp"
 
 namespace skiff::membership {
 namespace {
-
-constexpr Duration kVersionRetryDelay = 100ms;
 
 Result<void> use_stored_version(const store::Store& store, ClusterMembership& membership) {
   SKIFF_TRY(const ClusterVersion version, store::read_cluster_version(store));
@@ -61,13 +60,12 @@ const char* role_name(MemberVersion::Role role) {
 Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
                                          ClusterMembership* membership) {
   SKIFF_CO_TRY(const store::Page first, store->range(store::Range(), 1));
+  StartupRetry retry(*clock, "record the cluster version");
   while (first.items.empty()) {
     const Result<void> raised =
         co_await raise_cluster_version(store, ClusterVersions::supported().newest);
     if (raised) break;
-    // A Raft server may not have elected itself yet, and etcd's response may be lost.
-    if (raised.error().code != Code::unavailable || store->append_error()) co_return raised;
-    co_await clock->sleep_for(kVersionRetryDelay);
+    SKIFF_CO_CHECK(co_await retry.wait_for_store(store, raised.error()));
   }
   co_return use_stored_version(*store, *membership);
 }

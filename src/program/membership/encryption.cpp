@@ -6,8 +6,8 @@
 
 #include "key_record.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/lib/base/log.hpp"
 #include "skiff/storage/store/format.hpp"
+#include "startup_retry.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -134,18 +134,17 @@ Result<std::string> Encryption::create_record(std::string_view previous,
 }
 
 Task<Result<void>> Encryption::initialize(store::Store* store) const {
+  StartupRetry retry(*clock_, "create the data keys");
   while (!store->get(store::kDataKeysKey)) {
     // The local copy may be behind, and a Raft member may not have found its leader yet.
     if (const Result<store::Revision> current = co_await store->barrier(); !current) {
-      co_await clock_->sleep_for(100ms);
+      SKIFF_CO_CHECK(co_await retry.wait(current.error()));
     } else if (!store->get(store::kDataKeysKey)) {
       SKIFF_CO_TRY(std::string record, create_record("", node_name_));
       const Result<void> created = co_await commit_key_record(store, std::move(record), 0);
       if (created || created.error().code == Code::already_exists) continue;
       // If only etcd's response was lost, the next barrier finds the keys.
-      if (created.error().code != Code::unavailable || store->append_error()) co_return created;
-      log::warn("membership", "failed to create the data keys", {{"error", created.error()}});
-      co_await clock_->sleep_for(1s);
+      SKIFF_CO_CHECK(co_await retry.wait_for_store(store, created.error()));
     }
   }
   co_return Result<void>();

@@ -12,6 +12,7 @@
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/store/cluster_version.hpp"
+#include "startup_retry.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -19,15 +20,12 @@ namespace {
 // Servers join one at a time, and the outcome of a write may be unknown. The request is idempotent.
 Task<Result<api::Value>> send_join_request(Env env, std::string ca_pem,
                                            http::ClientRequest request) {
-  constexpr Duration kRetryDelay = 500ms;
-  constexpr Duration kTimeout = 60s;
-  const TimePoint end = env.clock->now() + kTimeout;
-  for (;;) {
+  for (StartupRetry retry(*env.clock, "join the cluster", 60s);;) {
     auto response = co_await joining::request_verified(env, ca_pem, request);
     const bool transient = !response && (response.error().code == Code::unavailable ||
                                          has_cause(response.error(), kMembershipChangeInProgress));
-    if (!transient || env.clock->now() >= end) co_return response;
-    co_await env.clock->sleep_for(kRetryDelay);
+    if (!transient) co_return response;
+    SKIFF_CO_CHECK(co_await retry.wait(response.error()));
   }
 }
 

@@ -2,10 +2,13 @@
 
 #include "raft_membership.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/settings.hpp"
+#include "skiff/storage/store/transaction.hpp"
+#include "startup_retry.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -66,7 +69,8 @@ Result<std::vector<std::string>> find_unsupported_objects(const store::Store& st
     SKIFF_TRY(const auto items, stored_objects(store, resource));
     const bool served = api::has_resource(target.release, resource);
     for (const store::ItemPtr& item : items) {
-      SKIFF_TRY(api::Value doc, api::parse_json(registry::checked_item(resource, item)->value));
+      SKIFF_TRY(api::Value doc,
+                api::parse_stored_json(registry::checked_item(resource, item)->value));
       const auto metadata = api::object_meta(doc);
       const std::string ns = resource.namespaced ? metadata.namespace_() + "/" : "";
       const std::string name = std::string(resource.kind) + " " + ns + metadata.name();
@@ -134,12 +138,12 @@ Result<void> apply_emulation(const api::Emulation& target) {
 Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server,
                                 api::Emulation target) {
   bool logged = false;
-  for (bool retry = false;; retry = true) {
-    if (retry) co_await env.clock->sleep_for(100ms);
+  for (StartupRetry retry(*env.clock, "record the Kubernetes version");;) {
     const Result<store::Revision> current = co_await store->barrier();
     if (!current) {
       if (!std::exchange(logged, true))
         log::info("membership", "waiting for a quorum to change the Kubernetes version");
+      co_await env.clock->sleep_for(100ms);  // without a limit: the others may need this vote
       continue;
     }
     SKIFF_CO_TRY(const bool done, needs_no_move(*store, server, target.release));
@@ -148,17 +152,18 @@ Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server
     SKIFF_CO_TRY(const bool is_empty, is_new_cluster(*store));
     const bool is_new = is_empty && recorded.revision == 0;
     if (!is_new) SKIFF_CO_CHECK(check_move(*store, recorded.release, target));
-    if (co_await store->commit_one({.key = std::string(kReleaseKey),
-                                    .value = target.release.text(),
-                                    .expect = recorded.revision})) {
+    const auto written = co_await store->commit_one({.key = std::string(kReleaseKey),
+                                                     .value = target.release.text(),
+                                                     .expect = recorded.revision});
+    if (written) {
       if (!is_new) {
         log::info("membership", "moved the cluster to another Kubernetes version",
                   {{"from", recorded.release.text()}, {"to", target.release.text()}});
       }
       co_return Result<void>();
     }
-    if (const auto failure = store->append_error())
-      co_return annotate(*failure, "failed to record the Kubernetes version");
+    if (store::is_rejection(written.error())) continue;  // another server was first
+    SKIFF_CO_CHECK(co_await retry.wait_for_store(store, written.error()));
   }
 }
 

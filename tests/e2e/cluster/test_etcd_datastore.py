@@ -130,6 +130,7 @@ def test_start_and_join_survive_lost_responses(cluster):
     second.api.get("secret", "kept")
     for server in first, second:
         server.stop()
+    assert "waiting to create the data keys" in first.log() and "waiting to join the cluster" in second.log()
     assert {"data-keys", "second"} <= {key.rpartition("/")[2] for key in lost}
 
 
