@@ -288,8 +288,9 @@ Task<Result<void>> check_kubelet_listens(Env env, const daemon::NodeOptions* opt
 Task<Result<void>> check_node_ready(Env env, const ServiceManager* service,
                                     const daemon::NodeOptions* options) {
   SKIFF_CO_CHECK(co_await check_kubelet_listens(env, options));
-  SKIFF_CO_TRY(const auto client,
-               co_await cmdutil::make_member_client(env, {.data_dir = options->data_dir}));
+  cmdutil::ClusterSelector cluster{.data_dir = options->data_dir};
+  if (service->is_hardened()) cluster = {.kubeconfig = cmdutil::kHardenedKubeconfig};
+  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_member_client(env, cluster));
   const client::Resource<api::corev1::Node> nodes(*client);
   const api::NamespacedName key{"", daemon::NodeRecord::read(options->data_dir).node_name};
   SKIFF_CO_TRY(const auto node, co_await nodes.get(key));

@@ -277,6 +277,7 @@ def test_a_hardened_installation():
     machine = SystemdMachine("box")
     machine.shell("mount --make-rshared /run")  # for LoadCredential; in a container, systemd does not do it
     follow(machine, "hardened")
+    assert "not ready" not in machine.shell("skiff install")
 
 
 @pytest.mark.full
