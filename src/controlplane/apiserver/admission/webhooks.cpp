@@ -7,7 +7,9 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -125,7 +127,7 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
 Result<Value> patch_in(AdmissionResponse response) {
   if (response.patch().empty()) return Value();
   SKIFF_TRY(const std::string text, base64_decode(response.patch()));
-  SKIFF_TRY(Value patch, api::parse_json(text));
+  SKIFF_TRY(Value patch, api::parse_stored_json(text));
   if (!patch.is_array() && !patch.is_null()) return bad_request("the patch is not a list");
   return patch;
 }
@@ -153,7 +155,7 @@ Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
 void Webhooks::apply(const store::Item& item, bool erased) {
   if (!item.key.starts_with(kMutating) && !item.key.starts_with(kValidating)) return;
   by_key_.erase(item.key);
-  const auto parsed = erased ? Result<Value>(Value()) : api::parse_json(item.value);
+  const auto parsed = erased ? Result<Value>(Value()) : registry::parse_item(item);
   if (!parsed) return;
   std::vector<WebhookPtr> hooks;
   for (const auto hook :
