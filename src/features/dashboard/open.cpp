@@ -2,7 +2,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
 #include <cstdio>
@@ -22,6 +21,7 @@
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/standard_input.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::dashboard {
@@ -295,12 +295,9 @@ void start_browser(std::string link) {
 
 // Each Enter makes another link: for a second browser, or when the first was used up.
 Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
-  asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
-  std::array<char, 256> line{};
-  boost::system::error_code ec;
   for (;;) {
-    co_await in.async_read_some(asio::buffer(line), error_into(ec));
-    if (ec) co_return;
+    const Result<std::string> line = co_await cmdutil::read_standard_input(env.executor);
+    if (!line || line->empty()) co_return;
     print_out("{}\n", server->new_link());
   }
 }

@@ -104,9 +104,15 @@ std::string journal() {
   return "unavailable: " + result.error().message + "\n";
 }
 
+// Warns, and returns what the bundle has in place of `path`.
+std::string report_omission(std::string_view path, const Error& error) {
+  print_err("warning: the bundle lacks {}: {}\n", path, error.message);
+  return fmt::format("unavailable: {}\n", error.message);
+}
+
 Task<std::string> get_text(client::HttpClient* client, std::string path) {
-  const auto response = co_await client->request({.url = std::move(path), .timeout = 30s});
-  co_return response ? response->body : "unavailable: " + response.error().message + "\n";
+  const auto response = co_await client->request({.url = path, .timeout = 30s});
+  co_return response ? response->body : report_omission(path, response.error());
 }
 
 Task<Result<void>> collect(Env env, SupportArguments arguments) {
@@ -128,10 +134,11 @@ Task<Result<void>> collect(Env env, SupportArguments arguments) {
     for (const char* path : kDocumentPaths) {
       auto document = co_await cmdutil::get_json(client->get(), path);
       if (document) redact(*document);
-      bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
-                                                   : "unavailable: " + document.error().message);
+      bundle.add(name_of(path) + ".json",
+                 document ? api::to_json(*document, 1) : report_omission(path, document.error()));
     }
   } else {
+    print_err("warning: the bundle lacks the cluster's state: {}\n", client.error().message);
     bundle.add("server.txt", "unreachable: " + client.error().message + "\n");
   }
   SKIFF_CO_CHECK(bundle.close());

@@ -142,6 +142,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     Session session(env, std::move(*access), std::move(request));
     result = co_await verb(&session);
     if (result && session.failed) result = failure_code;
+    if (const Result<void> written = flush_output(); result && !written) result = written.error();
   } else {
     result = bad_request(access.error().message);  // not an "Error from server"
   }

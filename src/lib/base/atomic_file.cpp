@@ -2,6 +2,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -57,6 +58,11 @@ Result<void> write_all(int fd, std::string_view bytes, const std::string& name) 
   while (!bytes.empty()) {
     const ssize_t n = ::write(fd, bytes.data(), bytes.size());
     if (n < 0 && errno == EINTR) continue;
+    if (n < 0 && errno == EAGAIN) {
+      // Any process that shares a terminal or a pipe can make it non-blocking.
+      pollfd writable{fd, POLLOUT, 0};
+      if (::poll(&writable, 1, -1) >= 0 || errno == EINTR) continue;
+    }
     if (n < 0) return errno_error(errno, "failed to write " + name);
     bytes.remove_prefix(static_cast<std::size_t>(n));
   }

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <mutex>
 
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/terminal.hpp"
 
 namespace skiff::log {
@@ -101,7 +102,7 @@ void write(Level level, std::string_view component, std::string_view message, Fi
   line += '\n';
   // One write per line, so that lines of several processes do not mix. Errors, such as a closed
   // stderr, are ignored.
-  [[maybe_unused]] const auto n = ::write(STDERR_FILENO, line.data(), line.size());
+  (void)files::write_all(STDERR_FILENO, line, "the log");
 }
 
 }  // namespace skiff::log

@@ -1,10 +1,12 @@
 #include "skiff/lib/base/terminal.hpp"
 
+#include <fcntl.h>
 #include <unistd.h>
 
+#include <memory>
 #include <utility>
 
-#include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff {
@@ -50,30 +52,57 @@ class ControlEscaper {
   bool held_c2_ = false;
 };
 
-struct EscapedStream {
-  std::FILE* escaped = nullptr;
-  std::FILE* original = nullptr;
-  ControlEscaper escaper;
-};
-EscapedStream g_escaped_streams[2];
+class StandardStream {
+ public:
+  explicit StandardStream(int fd) : fd_(fd) {}
 
-bool write_and_flush(std::FILE* stream, std::string_view bytes) {
-  return std::fwrite(bytes.data(), 1, bytes.size(), stream) == bytes.size() &&
-         std::fflush(stream) == 0;
+  std::FILE* open_escaped(int buffering) {
+    cookie_io_functions_t functions{};
+    functions.write = [](void* cookie, const char* data, std::size_t size) -> ssize_t {
+      StandardStream& to = *static_cast<StandardStream*>(cookie);
+      to.write(to.escaper_.escape({data, size}));
+      return static_cast<ssize_t>(size);
+    };
+    std::FILE* file = ::fopencookie(this, "w", functions);
+    SKIFF_ENSURE(file != nullptr, "failed to allocate an output stream");
+    std::setvbuf(file, nullptr, buffering, BUFSIZ);
+    return file;
+  }
+
+  void write(std::string_view bytes) {
+    const bool is_output = fd_ == STDOUT_FILENO;
+    // Data must not continue after a gap. Messages may.
+    if (is_output && !result_) return;
+    const Result<void> written = files::write_all(
+        fd_, bytes, is_output ? "to the standard output" : "to the standard error");
+    if (!written) result_ = unavailable(written.error().message);
+  }
+  Result<void> result() const { return result_; }
+
+ private:
+  int fd_;
+  ControlEscaper escaper_;
+  Result<void> result_;
+};
+
+// Guarded by the lock of `file`. Never destroyed, because exit() flushes after the destructors.
+StandardStream& standard_stream(std::FILE* file) {
+  static auto* const output = new StandardStream(STDOUT_FILENO);
+  static auto* const error = new StandardStream(STDERR_FILENO);
+  return file == stdout ? *output : *error;
 }
 
-std::FILE* open_escaped(EscapedStream& stream, std::FILE* original, int buffering) {
-  cookie_io_functions_t functions{};
-  functions.write = [](void* cookie, const char* data, std::size_t size) -> ssize_t {
-    EscapedStream& to = *static_cast<EscapedStream*>(cookie);
-    const bool written = write_and_flush(to.original, to.escaper.escape({data, size}));
-    return written ? static_cast<ssize_t>(size) : 0;
-  };
-  stream.original = original;
-  stream.escaped = ::fopencookie(&stream, "w", functions);
-  SKIFF_ENSURE(stream.escaped != nullptr, "failed to allocate an output stream");
-  std::setvbuf(stream.escaped, nullptr, buffering, BUFSIZ);
-  return stream.escaped;
+std::unique_ptr<std::FILE, void (*)(std::FILE*)> lock_stream(std::FILE* file) {
+  ::flockfile(file);
+  return {file, ::funlockfile};
+}
+
+// The next file or socket would take the number of a closed stream, and receive its output. Writes
+// to a closed standard output still fail.
+void reserve_standard_descriptors() {
+  for (const int fd : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
+    if (::fcntl(fd, F_GETFD) < 0) ::open("/dev/null", fd == STDERR_FILENO ? O_WRONLY : O_RDONLY);
+  }
 }
 
 }  // namespace
@@ -86,22 +115,31 @@ std::string escape_controls(std::string_view text) {
 }
 
 void escape_standard_streams() {
+  reserve_standard_descriptors();
   // glibc documents these two as variables that can be assigned.
-  stdout = open_escaped(g_escaped_streams[0], stdout, _IOLBF);
-  stderr = open_escaped(g_escaped_streams[1], stderr, _IONBF);
+  stdout = standard_stream(stdout).open_escaped(_IOLBF);
+  stderr = standard_stream(stderr).open_escaped(_IONBF);
 }
 
-bool write_unescaped(std::FILE* stream, std::string_view bytes) {
-  for (const EscapedStream& known : g_escaped_streams) {
-    if (known.escaped == stream) {
-      return std::fflush(stream) == 0 && write_and_flush(known.original, bytes);
-    }
+void write_unescaped(std::FILE* stream, std::string_view bytes) {
+  const auto lock = lock_stream(stream);
+  std::fflush(stream);
+  standard_stream(stream).write(bytes);
+}
+
+void write_data(std::string_view bytes) {
+  if (::isatty(STDOUT_FILENO) != 1) return write_unescaped(stdout, bytes);
+  std::fwrite(bytes.data(), 1, bytes.size(), stdout);
+  std::fflush(stdout);
+}
+
+Result<void> flush_output(std::FILE* stream) {
+  const auto lock = lock_stream(stream);
+  // Helper processes keep the streams of the C library.
+  if (std::fflush(stream) != 0 || std::ferror(stream) != 0) {
+    return unavailable("failed to write the output");
   }
-  return write_and_flush(stream, bytes);
-}
-
-bool write_data(std::string_view bytes) {
-  return ::isatty(STDOUT_FILENO) ? write_and_flush(stdout, bytes) : write_unescaped(stdout, bytes);
+  return standard_stream(stream).result();
 }
 
 }  // namespace skiff

@@ -98,12 +98,10 @@ int CommandLine::report(const Error& error) const {
 }
 
 int run_command(CommandMain main, CommandLine line) {
-  const Result<int> code = main(line);
-  if (!code) return line.report(code.error());
-  if (*code == 0 && (std::fflush(stdout) != 0 || std::ferror(stdout) != 0)) {
-    return line.report(Error{Code::unavailable, "failed to write to the standard output"});
-  }
-  return *code;
+  const Result<int> result = main(line);
+  const int code = result ? *result : line.report(result.error());
+  const Result<void> written = flush_output();
+  return code == 0 && !written ? line.report(written.error()) : code;
 }
 
 Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task) {

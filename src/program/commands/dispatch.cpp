@@ -212,7 +212,8 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
                args.end());
     if (args.empty() || args.front() == "all" || args.front() == "help") {
       print_usage(stdout, commands, args.empty() ? Listing::everyday : Listing::all);
-      return 0;
+      const Result<void> written = flush_output();
+      return written ? 0 : cmdutil::CommandLine("skiff help", {}).report(written.error());
     }
     command = args.front();
     args.erase(args.begin());

@@ -1,9 +1,13 @@
-// Keeps control characters in untrusted text from acting on the user's terminal (CVE-2021-25743).
+// The writer behind all output of commands. It waits for a slow reader, records failures, and keeps
+// control characters in untrusted text from acting on the user's terminal (CVE-2021-25743). All
+// writes block and are thread-safe. A closed pipe raises SIGPIPE.
 #pragma once
 
 #include <cstdio>
 #include <string>
 #include <string_view>
+
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff {
 
@@ -17,11 +21,14 @@ std::string escape_controls(std::string_view text);
 void escape_standard_streams();
 
 // Writes to `stdout` or `stderr` without escaping, and flushes. For a container's output and for
-// skiff's own control sequences. Returns false, with errno set, on failure.
-bool write_unescaped(std::FILE* stream, std::string_view bytes);
+// skiff's own control sequences.
+void write_unescaped(std::FILE* stream, std::string_view bytes);
 
-// Writes data that a program may read to `stdout`: escaped on a terminal, else unchanged. Flushes,
-// and returns false, with errno set, on failure.
-bool write_data(std::string_view bytes);
+// Writes data that a program may read to `stdout`: escaped on a terminal, else unchanged. Flushes.
+void write_data(std::string_view bytes);
+
+// Flushes, and fails with unavailable if any write to `stream` has ever failed.
+// cmdutil::run_command() calls it at the end; a command that streams calls it after each piece.
+Result<void> flush_output(std::FILE* stream = stdout);
 
 }  // namespace skiff

@@ -351,8 +351,9 @@ Result<void> run_as_cluster_root(const std::function<Result<void>()>& work) {
   const auto child = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     const Result<void> done = work();
-    // If this fails, the exit code still reports the error.
-    if (!done) (void)files::write_all(writer.get(), done.error().message, "a pipe");
+    // The pipe is read only after the exit. If this fails, the exit code still reports the error.
+    if (!done)
+      (void)files::write_all(writer.get(), done.error().message.substr(0, PIPE_BUF), "a pipe");
     return done ? 0 : 1;
   };
   SKIFF_TRY(const int code, run_as_namespace_root(mappings, 0, child));
