@@ -132,6 +132,12 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
   if (out.server.empty()) {
     return Error{Code::bad_request, paths_ + ": cluster \"" + cluster_name + "\" names no server"};
   }
+  if (!cluster.json()["proxy-url"].as_string().empty()) {
+    return bad_request(
+        fmt::format("{}: cluster \"{}\" has a proxy-url, which skiff does not support; remove it, "
+                    "and set HTTPS_PROXY",
+                    paths_, cluster_name));
+  }
   out.tls.insecure_skip_verify = cluster.insecure_skip_tls_verify();
   out.tls.server_name = cluster.tls_server_name();
   SKIFF_TRY(out.tls.ca_pem,

@@ -1,10 +1,10 @@
-// kubectl config: shows the kubeconfig and selects the current context.
+// kubectl config: the command line, and the subcommands that show the kubeconfig.
 #include "verbs.hpp"
 
+#include "config_edits.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/program/cmdutil/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -35,6 +35,8 @@ bool minify(Value& config, std::string name) {
 }
 
 Result<int> print_contexts(const Value& config, const Request& r) {
+  if (!r.output.empty() && r.output != "name")
+    return bad_request("get-contexts supports only -o name");
   const auto& current = clientcmdv1::Config(config).current_context();
   const std::vector<std::string> names(r.arguments.begin() + 1, r.arguments.end());
   for (const std::string& name : names) {
@@ -77,25 +79,94 @@ Value redacted(Value config) {
   return config;
 }
 
-// set-context NAME|--current --namespace=NS
-Result<int> set_context(const client::Kubeconfig& config, const Request& r, bool namespace_given) {
-  if (r.options.current == (r.arguments.size() == 2))
-    return bad_request("specify either a context name or --current");
-  const std::string name =
-      r.options.current ? clientcmdv1::Config(config.merged()).current_context() : r.arguments[1];
-  const std::string path = config.file_of_context(name);
-  if (path.empty()) {
-    return bad_request("no context exists with the name: \"" + name + "\"");
+// As kubectl shows it: sorted by name, and with the fields that it never omits.
+Value normalized(Value config) {
+  const std::string current = clientcmdv1::Config(config).current_context();
+  const auto editor = api::edit<clientcmdv1::Config>(config);
+  editor.set_api_version("v1").set_kind("Config").set_current_context(current);
+  for (const auto entry : editor.clusters().items()) {
+    if (entry.view().cluster().server().empty()) entry.cluster().set_server("");
   }
-  SKIFF_CHECK(cmdutil::change_kubeconfig(path, [&](Value& c) {
-    if (!namespace_given) return false;
-    for (const auto entry : api::edit<clientcmdv1::Config>(c).contexts().items()) {
-      if (entry.view().name() == name) entry.context().set_namespace(r.ns);
-    }
-    return true;
-  }));
-  print_out("Context \"{}\" modified.\n", name);
-  return 0;
+  for (const auto entry : editor.contexts().items()) {
+    if (entry.view().context().cluster().empty()) entry.context().set_cluster("");
+    if (entry.view().context().user().empty()) entry.context().set_user("");
+  }
+  for (const char* list : {"clusters", "contexts", "users"}) {
+    std::ranges::sort(config.member(list).mutable_items(), {}, [](const Value& entry) {
+      return std::string(clientcmdv1::NamedContext(entry).name());
+    });
+    if (config[list].empty()) config.set(list, nullptr);
+  }
+  return config;
+}
+
+constexpr const char* kConfigUsage =
+    "usage: skiff kubectl config SUBCOMMAND [FLAGS]\n\n"
+    "  view | current-context | get-contexts [NAME...] | use-context NAME\n"
+    "  set-context NAME|--current | set-cluster NAME | set-credentials NAME | unset PROPERTY\n\n"
+    "For other subcommands, use the real kubectl.\n";
+
+Result<void> parse_config_command(cmdutil::CommandLine& line, Request& r, ConfigFlags& flags) {
+  line.add("kubeconfig", &r.kubeconfig, "FILE", "kubeconfig file");
+  line.add("context", &r.context, "NAME", "context for --minify");
+  line.add("output", &r.output, "FORMAT", "output format", 'o');
+  line.add("no-headers", &r.no_headers, "", "omit the header line");
+  const auto field = [&](const char* name, auto... more) {
+    line.add(name, &flags.fields[name], more...);
+  };
+  line.add("current", &flags.current, "", "change the current context");
+  field("namespace", "NS", "namespace of the context", 'n');
+  field("cluster", "NAME", "cluster of the context");
+  field("user", "NAME", "user of the context");
+  field("server", "URL", "address of the cluster");
+  field("tls-server-name", "NAME", "name to verify in the cluster's certificate");
+  field("proxy-url", "URL", "proxy for the cluster");
+  field("certificate-authority", "FILE", "CA certificate of the cluster");
+  line.add("insecure-skip-tls-verify", &flags.insecure, "",
+           "do not verify the cluster's certificate");
+  field("client-certificate", "FILE", "certificate of the user");
+  field("client-key", "FILE", "private key of the user");
+  field("token", "TOKEN", "bearer token of the user");
+  field("username", "NAME", "name for basic authentication");
+  field("password", "TEXT", "password for basic authentication");
+  line.add("embed-certs", &flags.embed_certs, "",
+           "store the content of the files, not their paths");
+  const std::vector<cmdutil::CommandLine::Subcommand> subcommands = {
+      {"view", {0}, {"output", "template", "raw", "minify"}},
+      {"current-context"},
+      {"get-contexts", {0, cmdutil::CommandLine::kUnlimited}, {"output", "no-headers"}},
+      {"use-context", {1}},
+      {"use", {1}},
+      {"set-context", {0, 1}, {"current", "cluster", "user"}},
+      {"set-cluster",
+       {1},
+       {"server", "tls-server-name", "proxy-url", "certificate-authority",
+        "insecure-skip-tls-verify", "embed-certs"}},
+      {"set-credentials",
+       {1},
+       {"client-certificate", "client-key", "token", "username", "password", "embed-certs"}},
+      {"unset", {1}}};
+  auto arguments = line.parse_subcommand(kConfigUsage, subcommands);
+  line.set_name("error");
+  SKIFF_TRY(r.arguments, std::move(arguments));
+  SKIFF_TRY(r.output, resolve_format(r.output, r.options.output_template));
+  return {};
+}
+
+Result<client::KubeconfigFiles> config_files(const Request& r) {
+  const bool may_create = r.arguments[0].starts_with("set-");
+  if (may_create && !r.kubeconfig.empty()) return client::KubeconfigFiles{{r.kubeconfig}};
+  SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
+  return target.kubeconfig;
+}
+
+Result<void> edit_config(const ConfigEditor& editor, const std::vector<std::string>& arguments) {
+  const std::string name = arguments.size() > 1 ? arguments[1] : "";
+  if (arguments[0] == "set-context") return editor.set_context(name);
+  if (arguments[0] == "set-cluster") return editor.set_cluster(name);
+  if (arguments[0] == "set-credentials") return editor.set_credentials(name);
+  if (arguments[0] == "unset") return editor.unset(name);
+  return editor.use_context(name);
 }
 
 }  // namespace
@@ -105,11 +176,15 @@ Result<cmdutil::ClusterTarget> select_cluster(const Request& r) {
       .select_for_kubectl();
 }
 
-Result<int> config_main(const Request& request, bool namespace_given) {
-  SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(request));
-  SKIFF_TRY(const client::Kubeconfig loaded, client::Kubeconfig::load(target.kubeconfig));
+Result<int> config_main(cmdutil::CommandLine& line, Request request) {
+  if (!request.after_dashes.empty()) line.args().emplace_back("--");
+  std::ranges::copy(request.after_dashes, std::back_inserter(line.args()));
+  ConfigFlags flags;
+  SKIFF_CHECK(parse_config_command(line, request, flags));
+  SKIFF_TRY(const client::KubeconfigFiles files, config_files(request));
+  SKIFF_TRY(const client::Kubeconfig loaded, client::Kubeconfig::load(files));
   Value config = loaded.merged();
-  const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
+  const std::string& subcommand = request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(config, request);
   if (subcommand == "current-context") {
     const auto& current = clientcmdv1::Config(config).current_context();
@@ -123,25 +198,13 @@ Result<int> config_main(const Request& request, bool namespace_given) {
       return bad_request("the context to minify does not exist");
     }
     const std::string format = request.output.empty() ? "yaml" : request.output;
-    SKIFF_TRY(const std::string output, render(format, raw ? config : redacted(config)));
+    SKIFF_TRY(const std::string output,
+              render(format, normalized(raw ? config : redacted(config))));
     print_out("{}", output);
     return 0;
   }
-  if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
-    const std::string& name = request.arguments[1];
-    if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
-      return bad_request("no context exists with the name: \"" + name + "\"");
-    }
-    SKIFF_CHECK(cmdutil::change_kubeconfig(target.kubeconfig.file_to_change(), [&](Value& c) {
-      api::edit<clientcmdv1::Config>(c).set_current_context(name);
-      return true;
-    }));
-    print_out("Switched to context \"{}\".\n", name);
-    return 0;
-  }
-  if (subcommand == "set-context") return set_context(loaded, request, namespace_given);
-  return bad_request(
-      "expected config get-contexts, current-context, use-context, set-context or view");
+  SKIFF_CHECK(edit_config({files, std::move(config), std::move(flags)}, request.arguments));
+  return 0;
 }
 
 }  // namespace skiff::kubectl

@@ -47,23 +47,11 @@ Error unknown_verb(const std::string& verb) {
 // Refuses the positional arguments that a verb has no use for. Other verbs check their own.
 Result<void> check_arguments(const Request& r) {
   // A subcommand counts as an argument.
-  constexpr std::pair<std::string_view, std::size_t> kLimits[] = {{"api-resources", 0},
-                                                                  {"api-versions", 0},
-                                                                  {"apply", 0},
-                                                                  {"attach", 1},
-                                                                  {"auth whoami", 1},
-                                                                  {"auth can-i", 4},
-                                                                  {"cluster-info", 0},
-                                                                  {"completion", 1},
-                                                                  {"config current-context", 1},
-                                                                  {"config set-context", 2},
-                                                                  {"config view", 1},
-                                                                  {"diff", 0},
-                                                                  {"events", 0},
-                                                                  {"proxy", 0},
-                                                                  {"replace", 0},
-                                                                  {"top", 2},
-                                                                  {"version", 0}};
+  constexpr std::pair<std::string_view, std::size_t> kLimits[] = {
+      {"api-resources", 0}, {"api-versions", 0}, {"apply", 0},        {"attach", 1},
+      {"auth whoami", 1},   {"auth can-i", 4},   {"cluster-info", 0}, {"completion", 1},
+      {"diff", 0},          {"events", 0},       {"proxy", 0},        {"replace", 0},
+      {"top", 2},           {"version", 0}};
   const char* files_or_names = "autoscale create delete describe edit expose get patch scale wait";
   if (r.arguments.empty()) return {};
   for (const auto& [command, limit] : kLimits) {
@@ -172,6 +160,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   }
   Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
   if (request.verb == "kustomize") return kustomize_unavailable();
+  if (request.verb == "config") return config_main(line, std::move(request));
   const VerbEntry* entry = verb_named(verb);
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
@@ -191,7 +180,6 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     return 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
-  if (request.verb == "config") return config_main(request, line.given("namespace"));
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   print_to(script.empty() ? stderr : stdout, "{}",

@@ -43,7 +43,7 @@ constexpr VerbEntry kVerbs[] = {
     {"auth", run_auth, "auth can-i VERB TYPE | whoami"},
     {"version", run_version, "version"},
     {"cluster-info", run_cluster_info, "cluster-info"},
-    {"config", nullptr, "config get-contexts|use-context|current-context|set-context|view"},
+    {"config", nullptr, "config view|get-contexts|use-context|set-context|set-cluster|unset|..."},
     {"completion", nullptr, "completion bash|zsh|fish"},
 };
 

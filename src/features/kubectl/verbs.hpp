@@ -60,8 +60,8 @@ Task<Result<int>> run_cp(Session* session);
 Task<Result<int>> run_debug(Session* session);
 Task<Result<int>> run_proxy(Session* session);
 
-// `kubectl config` needs no server. `namespace_given` tells --namespace="" from an absent flag.
-Result<int> config_main(const Request& request, bool namespace_given);
+// `kubectl config` needs no server, and parses `line` itself.
+Result<int> config_main(cmdutil::CommandLine& line, Request request);
 
 // The cluster that the flags of `request` and the environment select. Blocks.
 Result<cmdutil::ClusterTarget> select_cluster(const Request& request);

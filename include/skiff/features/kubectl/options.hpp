@@ -310,7 +310,6 @@ struct Options : private VerbFlags {
                                 "list only namespaced (true) or cluster-scoped (false) resources");
   const Text& api_group =
       text("api-resources", "api-group", "GROUP", "list only resources in this API group");
-  const bool& current = toggle("config", "current", "with set-context, modify the current context");
   const bool& raw_config = toggle("config", "raw", "with view, include private keys and tokens");
   const bool& minify =
       toggle("config", "minify", "with view, show only what the current context uses");
