@@ -176,6 +176,8 @@ class JsonPathParser {
         step.to = number();
         if (accept(":")) step.stride = number().value_or(1);
         if (step.stride < 1) return syntax_error("a step must be at least 1");
+      } else if (!step.from && peek() == ']') {
+        step.from = 0;
       } else if (!step.from) {
         return syntax_error("expected an index, a name in quotes, * or a filter");
       }
@@ -186,7 +188,7 @@ class JsonPathParser {
   }
 
   Result<JsonPath> inner_path() {
-    if (!accept("@")) return syntax_error("expected @");
+    if (!accept("@") && peek() != '.') return syntax_error("expected @");
     JsonPathParser inner(text_, depth_ + 1);
     inner.at_ = at_;
     SKIFF_CHECK(inner.steps());

@@ -58,7 +58,8 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
   print_out("{}: revision {}, {} keys, {} bytes\n", path, info.revision, info.keys, info.bytes);
 }
 
-Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
+// Sets `started` once the server sends the snapshot.
+Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments, bool* started) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, arguments.cluster));
   // The timeout is for the first byte: the server writes its file first.
   http::ClientRequest request{.url = "/skiff/v1/snapshot", .timeout = 10min};
@@ -71,6 +72,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
     co_return Error{Code::conflict,
                     error.message + "; use another server, or stop this one to save its own copy"};
   }
+  *started = true;
   files::AtomicFile file(arguments.path);
   SKIFF_CO_CHECK(file.open());
   for (;;) {
@@ -126,10 +128,11 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
 
 // Saves a snapshot through the running server, or from its database if it is stopped.
 Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments arguments) {
-  Result<SnapshotInfo> saved = co_await save_online(env, arguments);
+  bool started = false;  // a full disk is unavailable too, but does not mean a stopped server
+  Result<SnapshotInfo> saved = co_await save_online(env, arguments, &started);
   const bool local =
       !arguments.data_dir.empty() && cmdutil::path_exists(arguments.data_dir + "/state.db");
-  if (!saved && saved.error().code == Code::unavailable && local) {
+  if (!saved && saved.error().code == Code::unavailable && !started && local) {
     saved = co_await save_offline(env, arguments);
   }
   co_return saved;

@@ -160,6 +160,21 @@ Result<client::KubeconfigFiles> config_files(const Request& r) {
   return target.kubeconfig;
 }
 
+// Reading skips what has the wrong type, but editing cannot.
+Result<void> check_shape(const std::string& path) {
+  const Value config = client::read_kubeconfig_file(path).value_or(Value());
+  for (const std::string kind : {"cluster", "context", "user"}) {
+    const Value& list = config[kind + "s"];
+    const auto is_entry = [&](const Value& entry) {
+      return entry.is_object() && (entry[kind].is_object() || entry[kind].is_null());
+    };
+    if (list.is_null() || (list.is_array() && std::ranges::all_of(list.items(), is_entry)))
+      continue;
+    return bad_request(fmt::format("{}: {}s is not a list of named entries", path, kind));
+  }
+  return {};
+}
+
 Result<void> edit_config(const ConfigEditor& editor, const std::vector<std::string>& arguments) {
   const std::string name = arguments.size() > 1 ? arguments[1] : "";
   if (arguments[0] == "set-context") return editor.set_context(name);
@@ -183,6 +198,7 @@ Result<int> config_main(cmdutil::CommandLine& line, Request request) {
   SKIFF_CHECK(parse_config_command(line, request, flags));
   SKIFF_TRY(const client::KubeconfigFiles files, config_files(request));
   SKIFF_TRY(const client::Kubeconfig loaded, client::Kubeconfig::load(files));
+  for (const std::string& path : files.paths) SKIFF_CHECK(check_shape(path));
   Value config = loaded.merged();
   const std::string& subcommand = request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(config, request);

@@ -48,8 +48,8 @@ Error unknown_verb(const std::string& verb) {
 Result<void> check_arguments(const Request& r) {
   // A subcommand counts as an argument.
   constexpr std::pair<std::string_view, std::size_t> kLimits[] = {
-      {"api-resources", 0}, {"api-versions", 0}, {"apply", 0},        {"attach", 1},
-      {"auth whoami", 1},   {"auth can-i", 4},   {"cluster-info", 0}, {"completion", 1},
+      {"api-resources", 0}, {"api-versions", 0}, {"apply", 0},        {"attach", 2},
+      {"auth whoami", 1},   {"auth can-i", 3},   {"cluster-info", 1}, {"completion", 1},
       {"diff", 0},          {"events", 0},       {"proxy", 0},        {"replace", 0},
       {"top", 2},           {"version", 0}};
   const char* files_or_names = "autoscale create delete describe edit expose get patch scale wait";

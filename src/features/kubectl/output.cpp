@@ -28,10 +28,45 @@ std::string value_text(const Value& v) {
   return v.is_string() ? v.as_string() : api::to_json(api::with_sorted_keys(v));
 }
 
+// A path that fails for an index beyond a list, where JsonPath only finds nothing. Scripts rely on
+// that for {.items[0]}.
+class CheckedPath {
+ public:
+  static Result<CheckedPath> parse(std::string_view text) {
+    CheckedPath out;
+    if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
+    SKIFF_TRY(out.path_, parse_field_path(text));
+    for (std::size_t at = text.find('['); at != text.npos; at = text.find('[', at + 1)) {
+      const std::string_view inside = text.substr(at + 1, text.find(']', at) - at - 1);
+      const auto index = parse_integer(inside.empty() ? "0" : inside);
+      // What precedes a bracket in a filter or in quotes is not a path.
+      const Result<JsonPath> list = parse_field_path(text.substr(0, at));
+      if (index && list) out.indexes_.emplace_back(*list, *index);
+    }
+    return out;
+  }
+
+  Result<std::vector<const Value*>> find(const Value& root) const {
+    for (const auto& [path, index] : indexes_) {
+      for (const Value* list : path.find(root)) {
+        const std::int64_t length = std::ssize(list->items());
+        if (list->is_null() || (index < length && index >= -length)) continue;
+        return bad_request(
+            fmt::format("array index out of bounds: index {}, length {}", index, length));
+      }
+    }
+    return path_.find(root);
+  }
+
+ private:
+  JsonPath path_;
+  std::vector<std::pair<JsonPath, std::int64_t>> indexes_;
+};
+
 // Literal text, a path, or a loop over the matches of a path.
 struct TemplateNode {
   std::string text;
-  std::optional<JsonPath> path;
+  std::optional<CheckedPath> path;
   bool absolute = false;    // $: from the document's root, also in a loop
   bool is_current = false;  // {@}: the current element
   std::vector<TemplateNode> body;
@@ -113,7 +148,7 @@ class JsonPathParser {
     if (path.starts_with('$') || path.starts_with('@')) path.erase(0, 1);
     node.is_current = path.empty() || path == ".";
     if (!node.is_current) {
-      auto parsed = JsonPath::parse(path);
+      auto parsed = CheckedPath::parse(path);
       if (!parsed)
         return bad_request("error parsing jsonpath " + text_ + ", " + parsed.error().message);
       node.path = std::move(*parsed);
@@ -125,28 +160,32 @@ class JsonPathParser {
   std::size_t position_ = 0;
 };
 
-void execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root, const Value& current,
-                   std::string& out) {
+Result<void> execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root,
+                           const Value& current, std::string& out) {
   for (const TemplateNode& node : nodes) {
     if (!node.path && !node.is_current) {
       out += node.text;
       continue;
     }
     const Value& from = node.absolute ? root : current;
-    const auto found = node.is_current ? std::vector<const Value*>{&from} : node.path->find(from);
+    std::vector<const Value*> found = {&from};
+    if (node.path) {
+      SKIFF_TRY(found, node.path->find(from));
+    }
     for (std::size_t i = 0; i < found.size(); ++i) {
       if (node.loop) {
-        execute_nodes(node.body, root, *found[i], out);
+        SKIFF_CHECK(execute_nodes(node.body, root, *found[i], out));
       } else {
         out += (i == 0 ? "" : " ") + value_text(*found[i]);
       }
     }
   }
+  return {};
 }
 
 // NAME:.metadata.name,IMAGE:.spec.containers[*].image
 Result<std::string> custom_columns(const std::string& spec, const Value& document, bool headers) {
-  std::vector<std::pair<std::string, JsonPath>> columns;
+  std::vector<std::pair<std::string, CheckedPath>> columns;
   std::vector<std::string> parts;
   int depth = 0;
   std::string part;
@@ -164,7 +203,7 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
       return bad_request("unexpected custom-columns spec: " + column +
                          ", expected <header>:<json-path-expr>");
     }
-    SKIFF_TRY(auto parsed, parse_field_path(column.substr(colon + 1)));
+    SKIFF_TRY(auto parsed, CheckedPath::parse(column.substr(colon + 1)));
     columns.emplace_back(column.substr(0, colon), std::move(parsed));
   }
   std::vector<Row> rows;
@@ -176,11 +215,26 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
     Row& row = rows.emplace_back();
     for (const auto& [name, path] : columns) {
       std::string text;
-      for (const Value* v : path.find(item)) text += (text.empty() ? "" : ",") + value_text(*v);
-      row.push_back(text.empty() ? "<none>" : text);
+      SKIFF_TRY(const auto found, path.find(item));
+      for (const Value* v : found) text += (text.empty() ? "" : ",") + value_text(*v);
+      row.push_back(found.empty() ? "<none>" : text);
     }
   }
   return format_table(rows);
+}
+
+// Converts a line of headers and a line of paths to the form of custom_columns().
+Result<std::string> read_columns_file(const std::string& file) {
+  SKIFF_TRY(const std::string text, files::read(file));
+  std::string_view rest = text;
+  const auto headers = split_nonempty(next_token(rest, '\n'), " \t\r");
+  const auto paths = split_nonempty(next_token(rest, '\n'), " \t\r");
+  if (headers.size() != paths.size())
+    return bad_request(file + ": expected a line of headers, and a line with a path for each");
+  std::vector<std::string> columns;
+  for (std::size_t i = 0; i < paths.size(); ++i)
+    columns.push_back(fmt::format("{}:{}", headers[i], paths[i]));
+  return join(columns, ",");
 }
 
 }  // namespace
@@ -244,6 +298,10 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
     return bad_request(
         "skiff kubectl does not include Go templates; use the real kubectl, or -o jsonpath");
   }
+  if (name == "custom-columns-file") {
+    SKIFF_TRY(const std::string columns, read_columns_file(argument));
+    return resolve_format("custom-columns=" + columns, "");
+  }
   if (name == "jsonpath-file") {
     name = "jsonpath";
     auto text = files::read(argument);
@@ -263,7 +321,7 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
 Result<std::string> execute_jsonpath(const std::string& text, const Value& document) {
   SKIFF_TRY(const auto nodes, JsonPathParser(text).parse());
   std::string out;
-  execute_nodes(nodes, document, document, out);
+  SKIFF_CHECK(execute_nodes(nodes, document, document, out));
   return out;
 }
 
@@ -295,7 +353,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
   if (name == "jsonpath") return execute_jsonpath(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +
-                     "\", allowed formats are: custom-columns,"
+                     "\", allowed formats are: custom-columns,custom-columns-file,"
                      "json,jsonpath,jsonpath-file,name,wide,yaml");
 }
 

@@ -1,36 +1,26 @@
 // Streaming helpers shared by exec, attach, cp, logs and port-forward.
 #pragma once
 
-#include <boost/asio/posix/stream_descriptor.hpp>
 #include <functional>
 #include <string>
 #include <vector>
 
+#include "pods.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/lib/http/channels.hpp"
 
 namespace skiff::kubectl {
 
-// Standard input, or the strings that `source` returns until one is empty.
-class Input {
- public:
-  explicit Input(Executor executor);
-  Input(Executor executor, std::function<std::string()> source);
-  ~Input();
-  Input(const Input&) = delete;
-  Input& operator=(const Input&) = delete;
-  Task<std::string> read();  // empty at the end
+// Returns the next bytes of a command's standard input; "" at the end.
+using Input = std::function<Task<Result<std::string>>()>;
 
- private:
-  asio::posix::stream_descriptor descriptor_;
-  std::function<std::string()> source_;
-  int flags_ = 0;
-  bool is_regular_file_ = false;
-};
+using Sink = std::function<Result<void>(std::string_view)>;
+// The Sink for standard output, through write_data().
+Result<void> print_piece(std::string_view bytes);
 
 // The destination of the command's standard output; this process's if `sink` is empty.
 struct Output {
-  std::function<Result<void>(std::string_view)> sink;
+  Sink sink;
   bool quiet = false;  // do not print the exit status
   bool raw = true;     // false: escape control characters in what is printed
 };
@@ -42,14 +32,18 @@ struct Output {
 Task<Result<std::unique_ptr<http::Channels>>> open_channels(Session* session, std::string path,
                                                             std::string protocol);
 
-// Runs a command in a pod's container, and returns its exit code. `input` may be null.
-Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std::string> command,
-                             Input* input, Output* output);
+// Runs a command in a container, and returns its exit code. `input` may be empty. Fails if input or
+// output is lost, or if the exit code does not arrive.
+Task<Result<int>> run_in_pod(Session* session, PodContainer target,
+                             std::vector<std::string> command, Input input, Output* output);
+// The same for the container's own process and the standard streams, as -i and -t ask.
+Task<Result<int>> attach_to(Session* session, PodContainer target);
 
-// The pod that "web-1", "pod/web-1" or "deployment/web" refers to; of several, the first by name.
-Task<Result<std::string>> find_pod(Session* session, std::string argument);
+// Prints the log, as the flags of `logs` ask.
+Task<Result<void>> print_log(Session* session, PodContainer source);
 
-// Sets request.container to the default container if none was named.
-Task<Result<void>> choose_container(Session* session, std::string pod);
+// Passes the body of a GET to `sink` as it arrives. Fails if it is incomplete.
+Task<Result<void>> stream_body(Session* session, std::string path, Sink sink,
+                               std::string accept = "application/json, */*");
 
 }  // namespace skiff::kubectl

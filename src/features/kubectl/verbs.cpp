@@ -42,7 +42,7 @@ constexpr VerbEntry kVerbs[] = {
     {"api-versions", run_api_versions, "api-versions"},
     {"auth", run_auth, "auth can-i VERB TYPE | whoami"},
     {"version", run_version, "version"},
-    {"cluster-info", run_cluster_info, "cluster-info"},
+    {"cluster-info", run_cluster_info, "cluster-info [dump]"},
     {"config", nullptr, "config view|get-contexts|use-context|set-context|set-cluster|unset|..."},
     {"completion", nullptr, "completion bash|zsh|fish"},
 };
@@ -145,6 +145,8 @@ _skiff_kubectl() {
     "${COMP_WORDS[@]:first:COMP_CWORD-first}" 2>/dev/null)
   return 0
 }
+# For an alias: complete -o default -F __start_kubectl k
+__start_kubectl() { COMP_WORDS[0]=kubectl; _skiff_kubectl; }
 complete -o default -F _skiff_kubectl kubectl skiff
 )sh";
   }

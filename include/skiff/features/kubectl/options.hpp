@@ -70,6 +70,10 @@ struct Options : private VerbFlags {
       items("get", "label-columns", "LABEL,...", "labels to show as additional columns", 'L');
   const bool& show_kind = toggle("get", "show-kind", "prefix each name with its resource type");
   const Text& raw = text("get", "raw", "PATH", "request this API path and print the raw response");
+  const std::uint32_t& chunk_size = flag<std::uint32_t>(
+      "get", "chunk-size", 500, "N", "objects per request; 0 for all at once (default {})");
+  const Text& output_directory =
+      text("cluster-info", "output-directory", "DIR", "with dump, write files to this directory");
   const bool& watch_only = toggle("get", "watch-only", "watch for changes without listing first");
   const bool& output_watch_events =
       toggle("get", "output-watch-events", "with --watch, show the type of each event");
@@ -222,6 +226,8 @@ struct Options : private VerbFlags {
   const Text& patch_file = text("patch", "patch-file", "FILE", "file with the patch to apply");
   const bool& all_containers =
       toggle("logs", "all-containers", "print the logs of all containers in the pod");
+  const std::uint32_t& max_log_requests = flag<std::uint32_t>(
+      "logs", "max-log-requests", 5, "N", "maximum number of logs to follow (default {})");
   const bool& prefix = toggle("logs", "prefix", "prefix each line with the pod and container name");
   const Text& address =
       text("port-forward proxy", "address", "ADDR", "address to listen on (default localhost)");
@@ -242,7 +248,8 @@ struct Options : private VerbFlags {
       toggle("debug", "attach", "wait for the container and attach to it; implied by -i");
   const bool& arguments_only =
       toggle("debug", "arguments-only", "pass the arguments to the image's entrypoint");
-  const bool& quiet = toggle("debug", "quiet", "omit informational messages", 'q');
+  const bool& quiet =
+      toggle("debug exec attach run auth", "quiet", "omit informational messages", 'q');
   const Text& copy_to = text("debug", "copy-to", "NAME", "debug a copy of the pod with this name");
   const std::vector<KeyValue>& set_image =
       items<KeyValue>("debug", "set-image", "CONTAINER=IMAGE,...",
@@ -308,8 +315,8 @@ struct Options : private VerbFlags {
   const std::optional<bool>& namespaced =
       flag<std::optional<bool>>("api-resources", "namespaced", {}, "",
                                 "list only namespaced (true) or cluster-scoped (false) resources");
-  const Text& api_group =
-      text("api-resources", "api-group", "GROUP", "list only resources in this API group");
+  const std::optional<Text>& api_group = flag<std::optional<Text>>(
+      "api-resources", "api-group", {}, "GROUP", "list only resources in this API group");
   const bool& raw_config = toggle("config", "raw", "with view, include private keys and tokens");
   const bool& minify =
       toggle("config", "minify", "with view, show only what the current context uses");

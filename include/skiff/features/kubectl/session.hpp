@@ -50,7 +50,7 @@ struct Request {
   bool follow = false;
   bool previous = false;
   bool timestamps = false;
-  std::int64_t tail = -1;
+  std::optional<std::int64_t> tail;  // -1: all lines
   std::optional<Duration> since;
   std::string container;
   std::string data_dir;  // use the kubeconfig in this server's data directory

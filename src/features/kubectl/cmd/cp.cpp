@@ -236,7 +236,7 @@ struct FileSpec {
   std::string path;
 };
 
-FileSpec parse_file_spec(const std::string& text) {
+Result<FileSpec> parse_file_spec(const std::string& text) {
   FileSpec out;
   const std::size_t colon = text.find(':');
   if (colon == std::string::npos || text.starts_with('/') || text.starts_with('.')) {
@@ -249,6 +249,10 @@ FileSpec parse_file_spec(const std::string& text) {
     out.ns = out.pod.substr(0, slash);
     out.pod = out.pod.substr(slash + 1);
   }
+  // "$UNSET:/etc/hosts" must not name a local file.
+  if (out.pod.empty() || out.pod.find('/') != std::string::npos) {
+    return bad_request(fmt::format("invalid file \"{}\": expected [[NAMESPACE/]POD:]PATH", text));
+  }
   return out;
 }
 
@@ -257,27 +261,21 @@ std::string base_name(std::string path) {
   return path.substr(path.rfind('/') + 1);
 }
 
-Task<Result<int>> copy_to_pod(Session* s, std::string from, FileSpec to) {
+Task<Result<int>> copy_to_pod(Session* s, PodContainer container, std::string from, FileSpec to) {
   std::error_code ec;
   if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
   Output quiet{.quiet = true, .raw = false};
   const std::vector<std::string> test = {"test", "-d", to.path};
-  SKIFF_CO_TRY(const int test_exit_code, co_await run_in_pod(s, to.pod, test, nullptr, &quiet));
+  SKIFF_CO_TRY(const int test_exit_code, co_await run_in_pod(s, container, test, nullptr, &quiet));
   if (test_exit_code == 0 || to.path.ends_with('/'))
     to.path += "/" + base_name(fs::absolute(from, ec));
   const std::size_t slash = to.path.rfind('/');
   const std::string parent = slash == std::string::npos ? "." : to.path.substr(0, slash + 1);
   ArchivePacker packer(from, to.path.substr(slash + 1));
-  Result<std::string> packed = std::string();
-  Input input(s->env.executor, [&] {
-    packed = packer.next();
-    return packed ? *packed : std::string();
-  });
+  const Input input = [&]() -> Task<Result<std::string>> { co_return packer.next(); };
   Output output{.raw = false};
   const std::vector<std::string> unpack = {"tar", "-xmf", "-", "-C", parent};
-  const Result<int> code = co_await run_in_pod(s, to.pod, unpack, &input, &output);
-  if (!packed) co_return packed.error();
-  co_return code;
+  co_return co_await run_in_pod(s, container, unpack, input, &output);
 }
 
 // Closes `fd` on the pool's thread, which unblocks the sender when extraction fails.
@@ -289,7 +287,7 @@ Task<void> extract_in_pool(Env env, UniqueFd fd, std::string source, fs::path ta
   });
 }
 
-Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
+Task<Result<int>> copy_from_pod(Session* s, PodContainer container, FileSpec from, std::string to) {
   // The base name becomes part of the target, so it must not be ".." or empty.
   if (base_name(from.path) == ".." || base_name(from.path).empty()) from.path += "/.";
   fs::path target = to;
@@ -314,10 +312,10 @@ Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
     return {};
   };
   const std::vector<std::string> pack = {"tar", "cf", "-", from.path};
-  const Result<int> code = co_await run_in_pod(s, from.pod, pack, nullptr, &output);
+  const Result<int> code = co_await run_in_pod(s, container, pack, nullptr, &output);
   writer.reset();  // the end of the archive
   co_await group.join();
-  if (!extracted) co_return extracted.error();
+  if (!extracted) co_return unavailable(extracted.error().message);
   co_return code;
 }
 
@@ -326,17 +324,19 @@ Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {
 Task<Result<int>> run_cp(Session* s) {
   if (s->request.arguments.size() != 2)
     co_return bad_request("source and destination are required");
-  const FileSpec from = parse_file_spec(s->request.arguments[0]);
-  const FileSpec to = parse_file_spec(s->request.arguments[1]);
+  SKIFF_CO_TRY(const FileSpec from, parse_file_spec(s->request.arguments[0]));
+  SKIFF_CO_TRY(const FileSpec to, parse_file_spec(s->request.arguments[1]));
   if (from.pod.empty() == to.pod.empty()) {
-    co_return bad_request("one of src or dest must be a local file specification");
+    co_return bad_request(fmt::format("one of src or dest must be a {} file specification",
+                                      to.pod.empty() ? "remote" : "local"));
   }
   const FileSpec& remote = from.pod.empty() ? to : from;
   if (from.path.empty() || to.path.empty()) co_return bad_request("filepath can not be empty");
   if (!remote.ns.empty()) s->ns = remote.ns;
-  SKIFF_CO_CHECK(co_await choose_container(s, remote.pod));
-  if (from.pod.empty()) co_return co_await copy_to_pod(s, from.path, to);
-  co_return co_await copy_from_pod(s, from, to.path);
+  SKIFF_CO_TRY(const PodContainer container,
+               co_await find_live_container(s, "pods/" + remote.pod, "exec into"));
+  if (from.pod.empty()) co_return co_await copy_to_pod(s, container, from.path, to);
+  co_return co_await copy_from_pod(s, container, from, to.path);
 }
 
 }  // namespace skiff::kubectl

@@ -1,5 +1,4 @@
 // kubectl exec and attach: connects the terminal or pipes to a process in a container.
-#include <fcntl.h>
 #include <sys/ioctl.h>
 #include <termios.h>
 #include <unistd.h>
@@ -10,7 +9,7 @@
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
-#include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/standard_input.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -32,15 +31,27 @@ class RawTerminal {
     termios raw = saved_;
     ::cfmakeraw(&raw);
     changed_ = ::tcsetattr(STDIN_FILENO, TCSANOW, &raw) == 0;
+    for (const int number : {SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM}) {
+      handlers_.emplace_back(number, std::signal(number, restore_and_raise));
+      if (handlers_.back().second == SIG_IGN) std::signal(number, SIG_IGN);
+    }
   }
   ~RawTerminal() {
     if (changed_) ::tcsetattr(STDIN_FILENO, TCSANOW, &saved_);
+    for (const auto& [number, handler] : handlers_) std::signal(number, handler);
   }
   RawTerminal(const RawTerminal&) = delete;
   RawTerminal& operator=(const RawTerminal&) = delete;
 
  private:
-  termios saved_{};
+  static void restore_and_raise(int number) {
+    ::tcsetattr(STDIN_FILENO, TCSANOW, &saved_);
+    std::signal(number, SIG_DFL);
+    std::raise(number);
+  }
+
+  static inline termios saved_{};
+  std::vector<std::pair<int, void (*)(int)>> handlers_;  // to restore
   bool changed_ = false;
 };
 
@@ -56,164 +67,140 @@ Task<void> send_terminal_size(http::Channels* channels, Executor executor) {
   }
 }
 
-Task<void> send_input(http::Channels* channels, Input* input) {
+// Sets `failure` if the input cannot be read. copy_output() notices a lost connection.
+Task<void> send_input(http::Channels* channels, Input input, std::optional<Error>* failure) {
   for (;;) {
-    std::string bytes = co_await input->read();
-    if (bytes.empty()) break;
-    if (!co_await channels->write(kStdin, std::move(bytes))) co_return;
+    Result<std::string> bytes = co_await input();
+    if (!bytes) *failure = unavailable(bytes.error().message);
+    if (!bytes || bytes->empty()) break;
+    if (!co_await channels->write(kStdin, std::move(*bytes))) co_return;
   }
   (void)co_await channels->write(http::kCloseChannel, std::string(1, char{kStdin}));
 }
 
 // Extracts the exit code from the final Status message.
-Result<int> exit_code_of(const std::string& text, bool quiet) {
+Result<int> exit_code_of(const std::string& text) {
   const auto document = api::parse_json(text);
-  if (!document) return 0;
+  if (!document) return unavailable("the connection ended before the command's exit code arrived");
   const api::metav1::Status status(*document);
   if (status.status() == "Success") return 0;
   for (const auto cause : status.details().causes()) {
-    if (cause.reason() != "ExitCode") continue;
-    const auto& code = cause.message();
-    if (!quiet) print_err("command terminated with exit code {}\n", code);
-    return std::atoi(std::string(code).c_str());
+    const int code = parse_integer<std::uint8_t>(cause.message()).value_or(0);
+    if (cause.reason() == "ExitCode" && code != 0) return code;
   }
-  return Error{Code::internal, status.message()};
+  return unavailable(status.message().empty() ? "invalid exit status: " + text
+                                              : std::string(status.message()));
 }
 
 Task<Result<int>> copy_output(http::Channels* channels, Output* out) {
   std::string status;
-  for (;;) {
-    auto chunk = co_await channels->next();
-    if (!chunk && chunk.error().code == Code::canceled) break;
-    if (!chunk) co_return chunk.error();
+  while (const auto chunk = co_await channels->next()) {
     if (chunk->channel == kStatus) status += chunk->bytes;
-    const bool is_stderr = chunk->channel == kStderr;
-    if (!is_stderr && chunk->channel != kStdout) continue;
-    if (out->sink && !is_stderr) {
+    if (chunk->bytes.empty() || (chunk->channel != kStdout && chunk->channel != kStderr)) continue;
+    if (out->sink && chunk->channel == kStdout) {
       SKIFF_CO_CHECK(out->sink(chunk->bytes));
       continue;
     }
-    write_unescaped(is_stderr ? stderr : stdout,
-                    out->raw ? chunk->bytes : escape_controls(chunk->bytes));
+    std::FILE* const stream = chunk->channel == kStdout ? stdout : stderr;
+    write_unescaped(stream, out->raw ? chunk->bytes : escape_controls(chunk->bytes));
+    SKIFF_CO_CHECK(flush_output(stream));
   }
-  if (status.empty()) co_return 0;
-  co_return exit_code_of(status, out->quiet);
+  // The Status follows all output, so it alone tells whether that is complete.
+  co_return exit_code_of(status);
 }
 
 struct Streams {
-  bool input = false;
+  Input input;  // may be empty
   bool terminal = false;
 };
 
 // Attaches if there is no command.
-Task<Result<int>> run_streams(Session* s, std::string pod, std::vector<std::string> command,
-                              Streams streams, Input* input, Output* output) {
+Task<Result<int>> run_streams(Session* s, PodContainer target, std::vector<std::string> command,
+                              Streams streams, Output* output) {
   http::Query query;
-  if (!s->request.container.empty()) query.add("container", s->request.container);
+  query.add("container", target.name);
   if (streams.input) query.add("stdin", "true");
   query.add("stdout", "true");
   query.add(streams.terminal ? "tty" : "stderr", "true");
   for (const std::string& argument : command) query.add("command", argument);
-  const client::Ref ref = client::resources::kPods.at(s->ns, pod);
-  std::string path =
-      client::path_of(ref.sub(command.empty() ? "attach" : "exec")) + "?" + query.to_string();
+  std::string path = client::path_of(target.pod_ref().sub(command.empty() ? "attach" : "exec")) +
+                     "?" + query.to_string();
   SKIFF_CO_TRY(const auto channels,
                co_await open_channels(s, std::move(path), "v5.channel.k8s.io"));
   TaskGroup group(s->env.executor);
   Result<int> code = 0;
+  std::optional<Error> input_failure;
   {
-    const RawTerminal raw(streams.terminal && ::isatty(STDIN_FILENO) == 1);
+    const RawTerminal raw(streams.terminal);
     if (streams.terminal) group.spawn("size", send_terminal_size(channels.get(), s->env.executor));
-    if (streams.input) group.spawn("input", send_input(channels.get(), input));
+    if (streams.input)
+      group.spawn("input", send_input(channels.get(), streams.input, &input_failure));
     code = co_await copy_output(channels.get(), output);
   }
   co_await group.cancel_and_join();
+  if (input_failure) co_return *input_failure;
+  if (code && *code != 0 && !output->quiet)
+    print_err("command terminated with exit code {}\n", *code);
   co_return code;
 }
 
-Task<Result<int>> connect_terminal(Session* s, std::vector<std::string> command) {
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.arguments[0]));
-  SKIFF_CO_CHECK(co_await choose_container(s, pod));
-  Streams streams{s->request.options.interactive, s->request.options.tty};
-  if (streams.terminal && ::isatty(STDIN_FILENO) != 1) {
+// A terminal needs -i.
+Streams standard_streams(const Session& s, bool wants_terminal) {
+  if (!s.request.options.interactive) return {};
+  const bool terminal = wants_terminal && ::isatty(STDIN_FILENO) == 1;
+  if (wants_terminal && !terminal && !s.request.options.quiet) {
     print_err("Unable to use a TTY - input is not a terminal or the right kind of file\n");
-    streams.terminal = false;
   }
-  Input input(s->env.executor);
-  Output output;
-  co_return co_await run_streams(s, pod, std::move(command), streams, &input, &output);
+  return {std::bind_front(cmdutil::read_standard_input, s.env.executor), terminal};
 }
 
 }  // namespace
 
-Input::Input(Executor executor) : descriptor_(executor) {
-  const int fd = ::dup(STDIN_FILENO);
-  if (fd < 0) return;
-  flags_ = ::fcntl(fd, F_GETFL);
-  boost::system::error_code ec;
-  descriptor_.assign(fd, ec);  // a regular file cannot be waited for, and need not be
-  if (!ec) return;
-  ::close(fd);
-  is_regular_file_ = true;
+Task<Result<int>> run_in_pod(Session* s, PodContainer target, std::vector<std::string> command,
+                             Input input, Output* output) {
+  return run_streams(s, std::move(target), std::move(command), {std::move(input)}, output);
 }
 
-Input::Input(Executor executor, std::function<std::string()> source)
-    : descriptor_(executor), source_(std::move(source)) {}
-
-// The flags are shared with the shell that started us.
-Input::~Input() {
-  if (descriptor_.is_open()) ::fcntl(STDIN_FILENO, F_SETFL, flags_);
-}
-
-Task<std::string> Input::read() {
-  std::string buffer(32 * 1024, '\0');
-  if (source_) co_return source_();
-  if (is_regular_file_) {
-    const ssize_t n = ::read(STDIN_FILENO, buffer.data(), buffer.size());
-    buffer.resize(n > 0 ? static_cast<std::size_t>(n) : 0);
-    co_return buffer;
+Task<Result<int>> attach_to(Session* s, PodContainer target) {
+  const Options& o = s->request.options;
+  // The container decides whether there is a terminal.
+  const bool has_terminal = std::ranges::any_of(
+      all_containers_of(*target.pod), [&](auto c) { return c.name() == target.name && c.tty(); });
+  if (o.tty && !has_terminal && !o.quiet) {
+    print_err("error: Unable to use a TTY - container {} did not allocate one\n", target.name);
   }
-  if (!descriptor_.is_open()) co_return std::string();
-  boost::system::error_code ec;
-  const std::size_t n = co_await descriptor_.async_read_some(asio::buffer(buffer), error_into(ec));
-  buffer.resize(ec ? 0 : n);
-  co_return buffer;
-}
-
-Task<Result<std::unique_ptr<http::Channels>>> open_channels(Session* s, std::string path,
-                                                            std::string protocol) {
-  auto upgrade = [s, path](http::Headers headers) {
-    return cmdutil::open_stream(&s->client, {.url = path, .headers = headers, .timeout = 60s}, 101);
-  };
-  SKIFF_CO_TRY(auto socket,
-               co_await http::WebSocket::connect(s->env, std::move(upgrade), std::move(protocol)));
-  co_return http::message_channels(s->env, std::move(socket), {});
-}
-
-Task<Result<int>> run_in_pod(Session* s, std::string pod, std::vector<std::string> command,
-                             Input* input, Output* output) {
-  return run_streams(s, std::move(pod), std::move(command), {.input = input != nullptr}, input,
-                     output);
+  const Streams streams = standard_streams(*s, has_terminal);
+  if (!o.quiet) {
+    print_err(
+        "The container's log records this session, including any secrets that it shows.\n"
+        "If you don't see a command prompt, try pressing enter.\n");
+  }
+  Output output;
+  co_return co_await run_streams(s, target, std::vector<std::string>(), streams, &output);
 }
 
 Task<Result<int>> run_exec(Session* s) {
-  std::vector<std::string> command = s->request.after_dashes;
-  if (s->request.arguments.empty()) {
-    co_return Error{Code::bad_request, "pod or type/name must be specified"};
+  const Request& r = s->request;
+  if (r.arguments.empty()) co_return bad_request("pod or type/name must be specified");
+  if (r.arguments.size() > 1) {
+    co_return bad_request(
+        "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead");
   }
-  if (s->request.arguments.size() > 1 || command.empty()) {
-    co_return Error{Code::bad_request,
-                    "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] "
-                    "instead"};
-  }
-  co_return co_await connect_terminal(s, command);
+  if (r.after_dashes.empty())
+    co_return bad_request("you must specify at least one command for the container");
+  SKIFF_CO_TRY(const PodContainer target,
+               co_await find_live_container(s, r.arguments[0], "exec into"));
+  Output output;
+  co_return co_await run_streams(s, target, r.after_dashes, standard_streams(*s, r.options.tty),
+                                 &output);
 }
 
 Task<Result<int>> run_attach(Session* s) {
-  if (s->request.arguments.empty()) {
-    co_return Error{Code::bad_request, "at least 1 argument is required for attach"};
-  }
-  co_return co_await connect_terminal(s, std::vector<std::string>());
+  const auto& arguments = s->request.arguments;
+  if (arguments.empty()) co_return bad_request("at least 1 argument is required for attach");
+  SKIFF_CO_TRY(const PodContainer target,
+               co_await find_live_container(s, join(arguments, "/"), "attach"));
+  co_return co_await attach_to(s, target);
 }
 
 }  // namespace skiff::kubectl

@@ -1,16 +1,6 @@
 // kubectl logs.
-#include <algorithm>
-#include <tuple>
-
-#include "generate.hpp"
-#include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/selector.hpp"
-#include "skiff/api/views/apps.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
-#include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/connection.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -18,172 +8,143 @@ namespace {
 
 using api::ObjectPtr;
 
-std::string log_query(const Request& r) {
+std::string log_query(const Request& r, const std::string& container) {
   http::Query query;
-  if (!r.container.empty()) query.add("container", r.container);
+  query.add("container", container);
   if (r.follow) query.add("follow", "true");
   if (r.previous) query.add("previous", "true");
   if (r.timestamps) query.add("timestamps", "true");
-  if (r.tail >= 0) query.add("tailLines", fmt::to_string(r.tail));
+  const std::int64_t tail = r.tail.value_or(r.selector.empty() ? -1 : 10);
+  if (tail >= 0) query.add("tailLines", fmt::to_string(tail));
   if (const std::string& time = r.options.since_time; !time.empty()) query.add("sinceTime", time);
   if (const auto bytes = r.options.limit_bytes; bytes != 0)
     query.add("limitBytes", fmt::to_string(bytes));
-  if (r.since) {
+  if (r.since > Duration::zero()) {
     query.add("sinceSeconds",
-              fmt::to_string(std::chrono::duration_cast<std::chrono::seconds>(*r.since).count()));
+              fmt::to_string(std::chrono::round<std::chrono::seconds>(*r.since).count()));
   }
-  return query.empty() ? std::string() : "?" + query.to_string();
+  return "?" + query.to_string();
 }
 
-Result<api::LabelSelector> selector_of_pods(const api::Value& owner) {
-  const auto selector = api::appsv1::Deployment(owner).spec().selector();
-  if (!selector.match_expressions().empty()) return api::LabelSelector::from(selector.json());
-  return api::LabelSelector::from_map(selector_labels(owner).json());
-}
-
-// The pod that is most likely to have logs and to accept connections. `pods` is not empty.
-ObjectPtr most_active_pod(const std::vector<ObjectPtr>& pods) {
-  return *std::ranges::max_element(pods, {}, [](const ObjectPtr& object) {
-    const api::corev1::Pod pod(object->root());
-    return std::make_tuple(!pod.spec().node_name().empty(), pod.status().phase() == "Running",
-                           api::is_ready(object->root()), !pod.deleting());
-  });
-}
-
-}  // namespace
-
-Task<Result<std::string>> find_pod(Session* s, std::string argument) {
-  if (argument.find('/') == std::string::npos) co_return argument;
-  SKIFF_CO_TRY(const auto names, co_await find_name(s, argument));
-  const NamedResource& n = names.front();
-  if (n.resource->is("", "pods")) co_return n.name;
-  SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
-  SKIFF_CO_TRY(const api::LabelSelector parsed, selector_of_pods(object->root()));
-  const std::string selector = parsed.to_string();
-  SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods.in(s->ns),
-                                                        {.label_selector = selector}));
-  if (selector.empty() || pods.items.empty()) {
-    co_return Error{Code::not_found, "no pods found for " + argument};
+Result<void> check_log_flags(const Request& r) {
+  const std::size_t count = r.arguments.size();
+  if (count > 2 || (count == 0 && r.selector.empty())) {
+    return bad_request("expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'.");
   }
-  const ObjectPtr chosen = most_active_pod(pods.items);
-  if (pods.items.size() > 1) {
-    print_err("Found {} pods, using pod/{}\n", pods.items.size(), chosen->name());
+  if (count > 0 && !r.selector.empty())
+    return bad_request("a pod name cannot be used with a selector");
+  if (int{count == 2} + int{!r.container.empty()} + int{r.options.all_containers} > 1) {
+    return bad_request("specify only one of CONTAINER, -c and --all-containers");
   }
-  co_return chosen->name();
+  if (r.since > Duration::zero() && !r.options.since_time.empty())
+    return bad_request("--since cannot be used with --since-time");
+  if (r.since && *r.since < Duration::zero()) return bad_request("--since must be greater than 0");
+  if (r.options.limit_bytes < 0) return bad_request("--limit-bytes must be greater than 0");
+  if (r.tail && *r.tail < -1) return bad_request("--tail must be greater than or equal to -1");
+  return {};
 }
 
-Task<Result<void>> choose_container(Session* s, std::string pod) {
-  const auto found = co_await s->client.get(client::resources::kPods.at(s->ns, pod));
-  if (!found && found.error().code == Code::not_found) {
-    co_return Error{Code::bad_request, "error from server (NotFound): " + found.error().message +
-                                           " in namespace \"" + s->ns + "\""};
-  }
-  if (!found) co_return found.error();
-  if (!s->request.container.empty()) co_return Result<void>();
-  const api::corev1::Pod object((*found)->root());
-  const auto containers = object.spec().containers();
-  std::vector<std::string> names;
-  for (const auto c : containers) names.push_back(c.name());
-  for (const auto c : object.spec().ephemeral_containers()) names.push_back(c.name() + " (ephem)");
-  for (const auto c : object.spec().init_containers()) names.push_back(c.name() + " (init)");
-  if (containers.empty() || names.size() < 2) co_return Result<void>();
-  const auto& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
-  s->request.container = annotated.empty() ? containers[0].name() : annotated;
-  if (!annotated.empty()) co_return Result<void>();
-  print_err("Defaulted container \"{}\" out of: {}\n", s->request.container, join(names, ", "));
-  co_return Result<void>();
-}
-
-namespace {
-
-struct LogSource {
-  std::string pod;
-  std::string container;
-};
-
-Task<Result<void>> copy_log(Session* s, LogSource source, bool prefixed) {
-  s->request.container = source.container;
-  const client::Ref ref = client::resources::kPods.at(s->ns, source.pod).sub("log");
-  const std::string url = client::path_of(ref) + log_query(s->request);
-  SKIFF_CO_TRY(auto stream, co_await cmdutil::open_stream(&s->client, {.url = url}));
-  const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
-  bool at_line_start = true;
-  for (;;) {
-    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
-    if (chunk.empty()) co_return Result<void>();
-    if (!prefixed) {
-      write_unescaped(stdout, chunk);
-      continue;
-    }
-    std::string lines;
-    for (const char c : chunk) {
-      if (at_line_start) lines += prefix;
-      lines += c;
-      at_line_start = c == '\n';
-    }
-    write_unescaped(stdout, lines);
-  }
-}
-
-// The logs that are asked for: of one container, of all of a pod's, or of all pods with -l.
-Task<Result<std::vector<LogSource>>> find_sources(Session* s) {
-  const auto& arguments = s->request.arguments;
-  const bool all_containers = s->request.options.all_containers;
-  std::vector<ObjectPtr> pods;
+Task<Result<std::vector<PodPtr>>> find_logged_pods(Session* s) {
+  std::vector<PodPtr> pods;
   if (!s->request.selector.empty()) {
     SKIFF_CO_TRY(const auto list, co_await s->client.list(client::resources::kPods.in(s->ns),
                                                           {.label_selector = s->request.selector}));
-    pods = list.items;
-    if (s->request.tail < 0) s->request.tail = 10;  // kubectl's default
-  } else {
-    SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, arguments[0]));
-    if (!all_containers) {
-      SKIFF_CO_CHECK(co_await choose_container(s, pod));
-      co_return std::vector(1, LogSource{pod, s->request.container});
-    }
-    SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
-    pods.push_back(std::move(object));
+    for (const ObjectPtr& pod : list.items) pods.emplace_back(pod);
+    if (pods.empty()) print_err("No resources found in {} namespace.\n", s->ns);
+    co_return pods;
   }
-  std::vector<LogSource> out;
-  for (const ObjectPtr& pod : pods) {
-    const auto spec = api::corev1::Pod(pod->root()).spec();
-    for (const auto list : {spec.init_containers(), spec.containers()}) {
-      for (const auto container : list) {
-        const auto& name = container.name();
-        const bool first = spec.containers()[0].name() == name;
-        if (all_containers ||
-            (s->request.container.empty() ? first : s->request.container == name)) {
-          out.push_back({pod->name(), name});
-        }
-      }
-    }
+  const Result<FoundPod> found = co_await find_pod(s, s->request.arguments[0]);
+  if (!found && found.error().code == Code::not_found) {
+    co_return bad_request(fmt::format("error from server (NotFound): {} in namespace \"{}\"",
+                                      found.error().message, s->ns));
   }
-  co_return out;
+  if (!found) co_return found.error();
+  if (found->candidates > 1)
+    print_err("Found {} pods, using pod/{}\n", found->candidates, found->pod->name());
+  pods.push_back(found->pod);
+  co_return pods;
+}
+
+// Writes whole lines, so that those of several logs do not mix.
+class LogPrinter {
+ public:
+  explicit LogPrinter(std::string prefix) : prefix_(std::move(prefix)) {}
+  LogPrinter(const LogPrinter&) = delete;
+  LogPrinter& operator=(const LogPrinter&) = delete;
+  ~LogPrinter() { write_unescaped(stdout, pending_); }
+
+  Result<void> print(std::string_view bytes) {
+    constexpr std::size_t kMaxPendingBytes = 1U << 20U;
+    while (!bytes.empty()) {
+      const std::size_t length = std::min(bytes.find('\n'), bytes.size() - 1) + 1;
+      if (at_line_start_) pending_ += prefix_;
+      pending_ += bytes.substr(0, length);
+      at_line_start_ = pending_.ends_with('\n');
+      bytes.remove_prefix(length);
+    }
+    const std::size_t ready =
+        pending_.size() > kMaxPendingBytes ? pending_.size() : pending_.rfind('\n') + 1;
+    write_unescaped(stdout, std::string_view(pending_).substr(0, ready));
+    pending_.erase(0, ready);
+    return flush_output();
+  }
+
+ private:
+  std::string prefix_;
+  std::string pending_;
+  bool at_line_start_ = true;
+};
+
+// The first failure ends all logs.
+Task<void> follow_log(Session* s, PodContainer source, TaskGroup* group, Result<void>* outcome) {
+  const Result<void> result = co_await print_log(s, std::move(source));
+  if (result || !*outcome) co_return;
+  *outcome = result;
+  group->cancel();
 }
 
 }  // namespace
 
+Task<Result<void>> print_log(Session* s, PodContainer source) {
+  const std::string path =
+      client::path_of(source.pod_ref().sub("log")) + log_query(s->request, source.name);
+  LogPrinter printer(s->request.options.prefix
+                         ? fmt::format("[pod/{}/{}] ", source.pod->name(), source.name)
+                         : "");
+  co_return co_await stream_body(s, path,
+                                 [&](std::string_view bytes) { return printer.print(bytes); });
+}
+
 Task<Result<int>> run_logs(Session* s) {
-  const auto& arguments = s->request.arguments;
-  if (arguments.size() > 2 || (arguments.empty() && s->request.selector.empty())) {
-    co_return bad_request("expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'.");
+  Request& r = s->request;
+  SKIFF_CO_CHECK(check_log_flags(r));
+  if (r.arguments.size() == 2) r.container = r.arguments[1];
+  SKIFF_CO_TRY(const auto pods, co_await find_logged_pods(s));
+  std::vector<PodContainer> sources;
+  for (const PodPtr& pod : pods) {
+    if (r.options.all_containers) {
+      for (const auto container : all_containers_of(*pod))
+        sources.push_back({pod, container.name()});
+    } else {
+      SKIFF_CO_TRY(PodContainer chosen, choose_container(r, pod));
+      sources.push_back(std::move(chosen));
+    }
   }
-  if (arguments.size() == 2) s->request.container = arguments[1];
-  SKIFF_CO_TRY(const auto sources, co_await find_sources(s));
-  const bool prefixed = s->request.options.prefix;
-  if (!s->request.follow || sources.size() < 2) {
-    for (const LogSource& source : sources) SKIFF_CO_CHECK(co_await copy_log(s, source, prefixed));
+  if (!r.follow || sources.size() < 2) {
+    for (const PodContainer& source : sources) SKIFF_CO_CHECK(co_await print_log(s, source));
     co_return 0;
   }
-  TaskGroup group(s->env.executor);
-  for (const LogSource& source : sources) {
-    auto follow = [](Session* session, LogSource from, bool prefix) -> Task<void> {
-      const auto result = co_await copy_log(session, from, prefix);
-      if (!result) print_err("error: {}\n", result.error().message);
-    };
-    group.spawn("log", follow(s, source, prefixed));
+  if (sources.size() > r.options.max_log_requests) {
+    co_return bad_request(
+        fmt::format("failed to follow {} logs: the limit is {}; raise it with --max-log-requests",
+                    sources.size(), r.options.max_log_requests));
   }
+  Result<void> outcome;
+  TaskGroup group(s->env.executor);
+  for (const PodContainer& source : sources)
+    group.spawn("log", follow_log(s, source, &group, &outcome));
   co_await group.join();
+  SKIFF_CO_CHECK(outcome);
   co_return 0;
 }
 

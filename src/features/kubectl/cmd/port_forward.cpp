@@ -1,10 +1,13 @@
 // kubectl port-forward: forwards local ports to a pod, with one WebSocket per connection.
+#include <boost/asio/ip/v6_only.hpp>
+#include <boost/asio/signal_set.hpp>
 #include <boost/asio/write.hpp>
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/features/kubectl/port_forward.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "streams.hpp"
 
@@ -26,21 +29,36 @@ struct PortMapping {
   std::uint16_t remote = 0;
 };
 
+corev1::ServicePort find_service_port(const std::string& text, corev1::Service service) {
+  return service.spec().ports().find_if([&](corev1::ServicePort port) {
+    return !text.empty() && port.protocol() != "UDP" &&
+           (fmt::to_string(port.port()) == text || port.name() == text);
+  });
+}
+
 // Resolves a port number or name to a container port, through the Service's targetPort if any.
 Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1::Service service) {
   std::string target_port = text;
-  for (const auto port : service.spec().ports()) {
-    if (fmt::to_string(port.port()) != text && port.name() != text) continue;
+  if (service.is_set()) {
+    const auto port = find_service_port(text, service);
+    if (!port.is_set())
+      return bad_request(fmt::format("Service {} has no TCP port {}", service.name(), text));
     const Value& target = port.target_port();
     target_port =
         target.is_string() ? target.as_string() : fmt::to_string(target.as_int(port.port()));
   }
-  if (const auto number = cmdutil::kPortNumber(target_port)) return *number;
-  for (const auto container : pod.spec().containers()) {
+  bool is_udp = false;
+  for (const auto container : all_containers_of(pod)) {
     for (const auto port : container.ports()) {
-      if (port.name() == target_port) return static_cast<std::uint16_t>(port.container_port());
+      if (target_port.empty() ||
+          (port.name() != target_port && fmt::to_string(port.container_port()) != target_port))
+        continue;
+      if (port.protocol() != "UDP") return static_cast<std::uint16_t>(port.container_port());
+      is_udp = !service.is_set();
     }
   }
+  if (is_udp) return bad_request("UDP protocol is not supported for " + text);
+  if (const auto number = cmdutil::kPortNumber(target_port)) return *number;
   return bad_request("invalid port format '" + text + "'");
 }
 
@@ -51,13 +69,14 @@ Result<PortMapping> parse_port_mapping(const std::string& text, corev1::Pod pod,
   SKIFF_TRY(mapping.remote,
             find_port(text.substr(colon == std::string::npos ? 0 : colon + 1), pod, service));
   const std::string local = text.substr(0, colon);
-  const bool numeric = !local.empty() && local.find_first_not_of("0123456789") == std::string::npos;
-  if (numeric) {
-    const auto number = parse_integer<std::uint16_t>(local);
-    if (!number) return bad_request(fmt::format("invalid port format '{}'", text));
+  if (const auto number = parse_integer<std::uint16_t>(local)) {
     mapping.local = *number;
+  } else if (colon == std::string::npos) {
+    mapping.local = service.is_set()
+                        ? static_cast<std::uint16_t>(find_service_port(text, service).port())
+                        : mapping.remote;
   } else if (colon != 0) {
-    mapping.local = mapping.remote;
+    return bad_request(fmt::format("invalid port format '{}'", text));
   }
   return mapping;
 }
@@ -81,7 +100,8 @@ Task<void> send_and_linger(Clock* clock, http::Channels* channels, tcp::socket* 
   } while (*delivery != Delivery::idle);
 }
 
-Task<void> receive_data(http::Channels* channels, tcp::socket* socket, Delivery* delivery) {
+// Fails with what the node reports about the pod's port.
+Task<Result<void>> receive_data(http::Channels* channels, tcp::socket* socket, Delivery* delivery) {
   std::size_t prefix_bytes[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
     auto chunk = co_await channels->next();
@@ -92,40 +112,136 @@ Task<void> receive_data(http::Channels* channels, tcp::socket* socket, Delivery*
     remaining -= skipped;
     bytes.erase(0, skipped);
     if (bytes.empty()) continue;
-    if (chunk->channel == kErrors) {
-      print_err("error forwarding: {}\n", bytes);
-      break;
-    }
+    if (chunk->channel == kErrors) co_return unavailable(bytes);
     boost::system::error_code ec;
     *delivery = Delivery::under_way;
     co_await asio::async_write(*socket, asio::buffer(bytes), error_into(ec));
     *delivery = Delivery::recent;
     if (ec) break;
   }
+  co_return Result<void>();
 }
 
-Task<void> relay_socket(Clock* clock, http::Channels* channels, tcp::socket socket) {
+Task<Result<void>> relay_socket(Clock* clock, http::Channels* channels, tcp::socket socket) {
   Delivery delivery = Delivery::idle;
-  co_await race(send_and_linger(clock, channels, &socket, &delivery),
-                receive_data(channels, &socket, &delivery));
+  const auto received = co_await race_for(receive_data(channels, &socket, &delivery),
+                                          send_and_linger(clock, channels, &socket, &delivery));
+  co_return received.value_or(Result<void>());
 }
 
-Task<void> forward(Session* s, std::string path, tcp::socket socket) {
-  auto opened = co_await open_channels(s, std::move(path), "v4.channel.k8s.io");
-  if (!opened) {
-    print_err("error: {}\n", opened.error().message);
-    co_return;
-  }
-  co_await relay_socket(s->env.clock, opened->get(), std::move(socket));
-}
+// Like kubectl, it ends at the first failure, so that a script can start it again.
+class PortForwarder {
+ public:
+  PortForwarder(Session* session, const PodPtr& pod)
+      : session_(session),
+        path_(client::path_of(
+            client::resources::kPods.at(pod->ns(), pod->name()).sub("portforward"))),
+        tasks_(session->env.executor) {}
 
-Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std::string path,
-                  TaskGroup* connections) {
-  for (;;) {
-    tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
-    print_out("Handling connection for {}\n", static_cast<unsigned>(mapping.local));
-    connections->spawn("connection", forward(s, path, std::move(socket)));
+  // Succeeds only after Ctrl-C.
+  Task<Result<void>> run(std::vector<PortMapping> mappings,
+                         std::vector<asio::ip::address> addresses) {
+    SKIFF_CO_TRY(auto idle, co_await open_idle_connection());
+    asio::signal_set interrupt(session_->env.executor, SIGINT);
+    for (const PortMapping mapping : mappings) listen(mapping, addresses);
+    if (tasks_.size() == 0) co_return unavailable("unable to listen on any of the requested ports");
+    spawn(monitor(std::move(idle)));
+    spawn(stop_on(&interrupt));
+    co_await tasks_.join();
+    co_return outcome_.value_or(Result<void>());
   }
+
+ private:
+  void stop(Result<void> outcome) {
+    if (!outcome_) outcome_ = std::move(outcome);
+    tasks_.cancel();
+  }
+  Task<void> stop_on_failure(Task<Result<void>> task) {
+    if (outcome_) co_return;
+    if (const Result<void> result = co_await std::move(task); !result) stop(result);
+  }
+  void spawn(Task<Result<void>> task) { tasks_.spawn("forward", stop_on_failure(std::move(task))); }
+
+  Task<Result<void>> stop_on(asio::signal_set* signals) {
+    co_await signals->async_wait(asio::use_awaitable);
+    stop({});
+    co_return Result<void>();
+  }
+
+  // This protocol reaches the node without connecting to a port of the pod.
+  Task<Result<std::unique_ptr<http::Channels>>> open_idle_connection() {
+    return open_channels(session_, path_, "SPDY/3.1+portforward.k8s.io");
+  }
+
+  // The node closes an idle connection after some hours, so only a failure to open another counts.
+  Task<Result<void>> monitor(std::unique_ptr<http::Channels> idle) {
+    for (;;) {
+      const TimePoint next_attempt = session_->env.clock->now() + 1s;
+      while (co_await idle->next()) {
+      }
+      co_await session_->env.clock->sleep_until(next_attempt);
+      SKIFF_CO_TRY(idle, annotate(co_await open_idle_connection(), kLost));
+    }
+  }
+
+  void listen(PortMapping mapping, const std::vector<asio::ip::address>& addresses) {
+    for (const asio::ip::address& address : addresses) {
+      tcp::acceptor acceptor(session_->env.executor);
+      boost::system::error_code ec;
+      const tcp::endpoint endpoint(address, mapping.local);
+      acceptor.open(endpoint.protocol(), ec);
+      if (!ec) acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
+      if (!ec && address.is_v6()) acceptor.set_option(asio::ip::v6_only(true), ec);
+      if (!ec) acceptor.bind(endpoint, ec);
+      if (!ec) acceptor.listen(tcp::acceptor::max_listen_connections, ec);
+      if (!ec) mapping.local = acceptor.local_endpoint().port();
+      const std::string local = join_host_port(address.to_string(), mapping.local);
+      const bool lacks_ipv6 =
+          address.is_loopback() && (ec.value() == EAFNOSUPPORT || ec.value() == EADDRNOTAVAIL);
+      if (ec && !lacks_ipv6) print_err("Unable to listen on {}: {}\n", local, ec.message());
+      if (ec) continue;
+      print_out("Forwarding from {} -> {}\n", local, mapping.remote);
+      spawn(accept(std::move(acceptor), mapping));
+    }
+  }
+
+  Task<Result<void>> accept(tcp::acceptor acceptor, PortMapping mapping) {
+    for (;;) {
+      boost::system::error_code ec;
+      tcp::socket socket = co_await acceptor.async_accept(error_into(ec));
+      if (ec) co_return unavailable("failed to accept a connection: " + ec.message());
+      print_out("Handling connection for {}\n", mapping.local);
+      spawn(forward(std::move(socket), mapping.remote));
+    }
+  }
+
+  Task<Result<void>> forward(tcp::socket socket, std::uint16_t port) {
+    const std::string path = fmt::format("{}?ports={}", path_, port);
+    SKIFF_CO_TRY(const auto channels,
+                 annotate(co_await open_channels(session_, path, "v4.channel.k8s.io"), kLost));
+    co_return annotate(
+        co_await relay_socket(session_->env.clock, channels.get(), std::move(socket)), kLost);
+  }
+
+  static constexpr const char* kLost = "lost connection to pod";
+  Session* session_;
+  std::string path_;
+  std::optional<Result<void>> outcome_;
+  TaskGroup tasks_;
+};
+
+Result<std::vector<asio::ip::address>> parse_listen_addresses(std::string_view list) {
+  std::vector<asio::ip::address> out;
+  for (const std::string_view text : split(list.empty() ? "localhost" : list, ',')) {
+    if (text == "localhost") {
+      out.insert(out.end(), {asio::ip::address_v4::loopback(), asio::ip::address_v6::loopback()});
+      continue;
+    }
+    boost::system::error_code ec;
+    out.push_back(asio::ip::make_address(text, ec));
+    if (ec) return bad_request(fmt::format("{} is not a valid IP", text));
+  }
+  return out;
 }
 
 Task<Result<client::ObjectPtr>> ready_pod_of(Session* s, client::ObjectPtr service) {
@@ -170,8 +286,7 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
                                       tcp::socket socket) {
   Session session(env, std::move(access), Request());
   SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
-  co_await relay_socket(env.clock, channels.get(), std::move(socket));
-  co_return Result<void>();
+  co_return co_await relay_socket(env.clock, channels.get(), std::move(socket));
 }
 
 Task<Result<int>> run_port_forward(Session* s) {
@@ -179,53 +294,21 @@ Task<Result<int>> run_port_forward(Session* s) {
   if (arguments.size() < 2) {
     co_return bad_request("TYPE/NAME and list of ports are required for port-forward");
   }
-  const std::string target = arguments[0];
-  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, target));
-  SKIFF_CO_TRY(const auto object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
-  api::Ptr<corev1::Service> service;
-  if (target.starts_with("svc/") || target.starts_with("service/") ||
-      target.starts_with("services/")) {
-    const std::string name = target.substr(target.find('/') + 1);
-    SKIFF_CO_TRY(const auto found,
-                 co_await s->client.get(client::resources::kServices.at(s->ns, name)));
-    service = api::Ptr<corev1::Service>(found);
+  SKIFF_CO_TRY(const auto addresses, parse_listen_addresses(s->request.options.address));
+  SKIFF_CO_TRY(const FoundPod found, co_await find_pod(s, arguments[0]));
+  const api::Ptr<corev1::Service> service(found.named->kind() == "Service" ? found.named
+                                                                           : client::ObjectPtr());
+  std::vector<PortMapping> mappings;
+  for (const std::string& text : std::span(arguments).subspan(1)) {
+    SKIFF_CO_TRY(const PortMapping mapping, parse_port_mapping(text, *found.pod, *service));
+    mappings.push_back(mapping);
   }
-  std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
-  TaskGroup tasks(s->env.executor);
-  TaskGroup connections(s->env.executor);
-  const std::string& requested = s->request.options.address;
-  const std::string address =
-      requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
-  Result<void> result;
-  for (std::size_t i = 1; i < arguments.size() && result; ++i) {
-    auto mapping = parse_port_mapping(arguments[i], corev1::Pod(object->root()), *service);
-    if (!mapping) {
-      result = mapping.error();
-      break;
-    }
-    auto acceptor = std::make_unique<tcp::acceptor>(s->env.executor);
-    boost::system::error_code ec;
-    const tcp::endpoint endpoint(asio::ip::make_address(address, ec), mapping->local);
-    if (!ec) acceptor->open(endpoint.protocol(), ec);
-    if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
-    if (!ec) acceptor->bind(endpoint, ec);
-    if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
-    if (ec) {
-      result = errno_error(ec.value(), fmt::format("unable to listen on port {}", mapping->local));
-      break;
-    }
-    mapping->local = acceptor->local_endpoint().port();
-    print_out("Forwarding from {}:{} -> {}\n", address, static_cast<unsigned>(mapping->local),
-              static_cast<unsigned>(mapping->remote));
-    const client::Ref ref = client::resources::kPods.at(s->ns, pod).sub("portforward");
-    const std::string path = fmt::format("{}?ports={}", client::path_of(ref), mapping->remote);
-    tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));
-    acceptors.push_back(std::move(acceptor));
+  if (const auto phase = found.pod->status().phase(); phase != "Running") {
+    co_return bad_request(fmt::format(
+        "unable to forward port because pod is not running. Current status={}", phase.str()));
   }
-  if (!result) tasks.cancel();
-  co_await tasks.join();
-  co_await connections.cancel_and_join();
-  if (!result) co_return result.error();
+  PortForwarder forwarder(s, found.pod);
+  SKIFF_CO_CHECK(co_await forwarder.run(mappings, addresses));
   co_return 0;
 }
 

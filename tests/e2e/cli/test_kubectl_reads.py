@@ -1,0 +1,205 @@
+"""Compares the verbs of `skiff kubectl` that read, and `config`, with kubectl's: the quick reference, and mistakes."""
+import os
+import re
+import shlex
+
+import pytest
+
+import tools
+from common import SKIFF, run
+from manifests import binding, busybox_pod, manifest, service
+from pods import start_pods, wait_log
+
+# The exit code and the output must match, and whether there is a message.
+READS = r"""
+get cm -l none -o jsonpath={.items[0].metadata.name}
+get cm -l size --sort-by=.data.size -o name
+get cm --sort-by=.typo
+get cm small large --sort-by=.metadata.name
+get clusterroles --chunk-size=7 -o name
+get cm --chunk-size=1
+get cm -o custom-columns-file=columns
+get cm -o yaml --show-labels
+get cm --output-watch-events
+get cm ''
+get ''
+get cm small -l size
+get cm small -A
+get cm absent -w --ignore-not-found
+get cm -l none --ignore-not-found -o yaml
+get cm --subresource=status
+get pod box --subresource=status -o name
+get cm/small pod/box cm/large
+get endpoints -o name
+get cm --raw /version
+get --raw version
+get --raw /version -o yaml
+get cm 'small?x'
+get pods -o jsonpath={.items..metadata.name}
+get pods -A '-o=custom-columns=D:spec.containers[?(@.image!="a")].image'
+get nodes -o 'jsonpath={range .items[*]}{@.metadata.name}:{range @.status.conditions[*]}{@.type};{end}{end}'
+get nodes -o=custom-columns=N:.metadata.name,K:.spec.taints[*].key
+get secrets,cm --kubeconfig=limited
+describe cm small --kubeconfig=limited
+describe cm absent small
+describe cm -l size
+describe cm ''
+describe cm --field-selector=metadata.name=small
+logs ''
+logs box -l app=box
+logs -l none
+logs -l app=box
+logs -l app=box --tail=-1
+logs -l app=box -c typo
+logs box --prefix --tail=1
+logs box --tail=-2
+logs box --since=0s
+logs box box -c box
+logs box -c box --all-containers
+logs box -o json
+logs cm/small
+exec '' -- true
+exec box
+exec box --dry-run=client -- echo done
+exec box -t -- echo a
+exec box -itq -- echo a
+exec box -c typo -- true
+exec box -- sh -c 'echo a; exit 7'
+exec box -- absent
+exec ended -- true
+attach ''
+attach pod ended
+cp :columns box:/tmp/a
+cp box:/etc/hosts :copy
+cp '' box:/tmp/a
+port-forward '' 80
+port-forward box ''
+port-forward box x:80
+port-forward ended :80
+port-forward svc/box :81
+port-forward svc/box :53
+port-forward box :80 --address=typo
+port-forward box :80 --kubeconfig=limited
+debug '' --image=a
+top pod box -l app=box
+top pod -l app=ended
+top node -l none
+top node -o json
+events --for=pod
+events --for=pod/ended -o jsonpath={.kind}{.items[0].involvedObject.name}
+events -l a=b
+explain pods -o json
+auth can-i get typo
+auth can-i typo pods
+auth can-i get nodes
+auth can-i get pods box
+auth can-i get pods -q --as=nobody
+auth can-i get /healthz --subresource=a
+api-resources --api-group= -o name
+api-resources --namespaced=false -o wide
+version -o name
+cluster-info
+"""
+CONFIG = """
+set-cluster c.d --server=https://a --certificate-authority=pem --tls-server-name=n
+set-credentials a/b.c --username=u --password=p
+set-context one --user=a/b.c --namespace=n
+use-context one
+set-cluster c.d --server=https://b --insecure-skip-tls-verify --proxy-url=http://p
+unset users.a/b.c.password
+view -o 'jsonpath={.users[].name}{.users[?(.name == "a/b.c")].user.username}'
+unset users.a/b.c
+
+set-cluster empty
+set-cluster ''
+set-cluster c --embed-certs
+set-cluster c --certificate-authority=absent --embed-certs
+set-cluster c --certificate-authority=pem --insecure-skip-tls-verify
+set-cluster c --certificate-authority=pem --embed-certs
+set-cluster c --certificate-authority=/etc/hosts
+set-cluster c --dry-run=client
+set-credentials u --token=t --username=u
+set-credentials u --username=u --client-key=pem --embed-certs
+set-credentials u --token=t
+set-context --current --namespace=n
+set-context one --cluster=c --namespace=n
+use-context ''
+use-context one
+set-context --current --namespace=
+view
+unset ''
+unset typo
+unset users.absent
+unset users.absent.token
+unset current-context
+unset clusters
+"""
+
+
+def outcome(program, line, **options):
+    done = run(
+        *([SKIFF, "kubectl"] if program == "ours" else [tools.kubectl()]),
+        *shlex.split(line),
+        input="",
+        ok=False,
+        timeout=60,
+        **options,
+    )
+    return done.returncode, re.sub(r"\b((\d+m)?\d+s|\d+m)\b", "AGE", done.stdout), bool(done.stderr)
+
+
+@pytest.fixture(scope="module")
+def objects(server):
+    os.chdir(server.files)
+    os.environ["KUBECONFIG"] = str(server.kubeconfig)
+    api = server.api
+    for name, size in ("large", "1Gi"), ("small", "500Mi"):
+        api.create(manifest("ConfigMap", name, metadata={"labels": {"size": name}}, data={"size": size}))
+    api.create(service("box", "box", [{"name": "a", "port": 80}, {"name": "b", "port": 53, "protocol": "UDP"}]))
+    start_pods(api, busybox_pod("box", "seq 20; exec sleep 1000", None, {"labels": {"app": "box"}}))
+    api.create(busybox_pod("ended", "true", None, {"labels": {"app": "ended"}}, restartPolicy="Never"))
+    server.write("columns", "NAME  SIZE\nmetadata.name .data.size\n")
+    server.kubectl("create", "clusterrole", "limited", "--verb=get,list", "--resource=configmaps,pods")
+    api.create(binding("limited", "limited", "system:serviceaccount:default:default"))
+    config = server.kubectl("config", "view", "--raw").stdout
+    server.write("limited", re.sub(r"client-certificate-data.*\n.*", "token: " + api.token("default"), config))
+    wait_log(api, "box", "20\n")
+    api.wait_phase("ended", "Succeeded")
+
+
+@pytest.mark.parametrize(
+    "line", [pytest.param(x, marks=pytest.mark.full if n % 5 else ()) for n, x in enumerate(READS.strip().splitlines())]
+)
+def test_reads_match_kubectl(objects, line):
+    assert outcome("ours", line) == outcome("real", line)
+
+
+@pytest.mark.full
+def test_a_dump_has_the_files_of_kubectl(objects, tmp_path):
+    def dump(program):
+        root = tmp_path / program
+        assert outcome(program, f"cluster-info dump --output-directory={root}")[0] == 0
+        return {f.relative_to(root): f.suffix == ".txt" and f.read_text() for f in root.rglob("*")}
+
+    assert dump("ours") == dump("real")
+
+
+@pytest.mark.parametrize("script", [0, pytest.param(1, marks=pytest.mark.full)])
+def test_config_stores_what_kubectl_stores(tmp_path, script):
+    def step(program, line):
+        printed = outcome(program, f"config {line} --kubeconfig={program}", cwd=tmp_path)
+        return printed, outcome("real", f"config view --raw --kubeconfig={program}", cwd=tmp_path)
+
+    (tmp_path / "pem").write_text("content")
+    for line in CONFIG.strip().split("\n\n")[script].splitlines():
+        assert step("ours", line) == step("real", line), line
+
+
+def test_a_proxy_url_is_not_bypassed(objects, server):
+    config = server.kubectl("config", "view", "--raw").stdout.replace(
+        "server:", "proxy-url: http://127.0.0.1:1\n    server:"
+    )
+    assert (
+        "proxy-url"
+        in run(SKIFF, "kubectl", "get", "pods", "--kubeconfig", server.write("proxied", config), ok=False).stderr
+    )
