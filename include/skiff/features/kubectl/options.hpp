@@ -302,8 +302,8 @@ struct Options : private VerbFlags {
       flag<Text>("top", "sort-by", "", "cpu|memory", "resource to sort by, in descending order",
                  cmdutil::OneOf{"cpu", "memory"});
   const bool& containers = toggle("top", "containers", "show usage per container");
-  const bool& show_events =
-      flag<bool>("describe", "show-events", true, "", "include the object's events (default {})");
+  const std::optional<bool>& show_events = flag<std::optional<bool>>(
+      "describe", "show-events", {}, "", "include events (default: only for a single object)");
   const bool& recursive = toggle("explain", "recursive", "show nested fields");
   const bool& ignore_daemonsets =
       toggle("drain", "ignore-daemonsets", "skip pods managed by a DaemonSet");

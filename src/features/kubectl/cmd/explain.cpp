@@ -142,6 +142,8 @@ Task<Result<int>> run_explain(Session* s) {
   if (s->request.arguments.size() != 1) {
     co_return bad_request("You must specify the type of resource to explain.");
   }
+  if (!s->request.output.empty() && s->request.output != "plaintext")
+    co_return bad_request("explain supports only -o plaintext");
   const std::vector<std::string_view> parts = split(s->request.arguments[0], '.');
   std::vector<std::string> path(parts.begin(), parts.end());
   if (path.size() > 1 && path.back().empty()) path.pop_back();

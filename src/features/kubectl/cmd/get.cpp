@@ -4,10 +4,11 @@
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/connection.hpp"
+#include "streams.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -20,8 +21,10 @@ using api::metav1::WatchEvent;
 constexpr const char* kAcceptTable =
     "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
-std::string query_of(const Request& r) {
+std::string query_of(const Request& r, const std::string& continue_token) {
   http::Query query;
+  if (r.options.chunk_size > 0) query.add("limit", fmt::to_string(r.options.chunk_size));
+  if (!continue_token.empty()) query.add("continue", continue_token);
   if (!r.selector.empty()) query.add("labelSelector", r.selector);
   if (!r.field_selector.empty()) query.add("fieldSelector", r.field_selector);
   if (r.options.sort_by) query.add("includeObject", "Object");
@@ -34,8 +37,6 @@ std::string cell_text(const Value& cell) {
   const std::size_t line_end = cell.as_string().find_first_of("\f\n\r");
   return cell.as_string().substr(0, line_end) + (line_end == std::string::npos ? "" : "...");
 }
-
-// -L app,tier: a column for each.
 
 std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& resource,
                          const std::string& prefix, bool with_header) {
@@ -70,11 +71,13 @@ std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& res
   return rows;
 }
 
-// Orders numbers by value, and everything else in natural order: web-2 before web-10.
+// Orders numbers and quantities by value, and everything else in natural order: web-2 before
+// web-10.
 bool natural_less(const Value& a, const Value& b) {
   if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
   const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
   const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
+  if (const auto p = api::Quantity::parse(x), q = api::Quantity::parse(y); p && q) return *p < *q;
   std::size_t i = 0;
   std::size_t j = 0;
   while (i < x.size() && j < y.size()) {
@@ -99,22 +102,33 @@ bool natural_less(const Value& a, const Value& b) {
 }
 
 // --sort-by: of the rows of a table, or of the items of a list.
-void sort_by(const std::optional<api::JsonPath>& path, std::vector<Value>& all, bool table_rows) {
-  if (!path) return;
+Result<void> sort_by(const std::optional<api::JsonPath>& path, std::vector<Value>& all,
+                     bool table_rows) {
+  if (!path || all.empty()) return {};
   const auto key = [&](const Value& v) {
     const auto found = path->find(table_rows ? api::metav1::TableRow(v).object() : v);
     return found.empty() ? Value() : *found.front();
   };
+  if (std::ranges::all_of(all, &Value::is_null, key))
+    return bad_request("no object has the field of --sort-by");
   std::stable_sort(all.begin(), all.end(),
                    [&](const Value& a, const Value& b) { return natural_less(key(a), key(b)); });
+  return {};
 }
 
+// An object, or all pages of a list as one document.
 Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   std::string path = client::path_of(s->ref_of(named));
   const std::string& subresource = s->request.options.subresource;
   if (!subresource.empty() && !named.name.empty()) path += "/" + subresource;
-  path += query_of(s->request);
-  return s->get(std::move(path), std::move(accept));
+  SKIFF_CO_TRY(Value all, co_await s->get(path + query_of(s->request, ""), accept));
+  const char* const list = Table(all).kind() == "Table" ? "rows" : "items";
+  for (std::string next = Table(all).metadata().continue_(); !next.empty();) {
+    SKIFF_CO_TRY(const Value page, co_await s->get(path + query_of(s->request, next), accept));
+    for (const Value& item : page[list].items()) all.member(list).push_back(item);
+    next = Table(page).metadata().continue_();
+  }
+  co_return all;
 }
 
 // -o json, yaml, name, jsonpath, custom-columns.
@@ -140,9 +154,9 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       items.push_back(std::move(item));
     }
   }
-  sort_by(s->request.options.sort_by, items, false);
+  SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, items, false));
   const bool single_object = names.size() == 1 && !names[0].name.empty();
-  if (single_object && items.empty()) co_return 0;
+  if (s->request.ignore_not_found && items.empty()) co_return 0;
   Value output;
   if (single_object) {
     output = std::move(items.front());
@@ -201,13 +215,20 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
   }
 }
 
-Task<Result<int>> print_raw(Session* s) {
-  http::ClientRequest request{.url = s->request.options.raw};
-  request.headers.add("Accept", "application/json");
-  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  write_data(response.body);
-  co_return 0;
+Result<void> check_get_flags(const Request& r) {
+  const bool watches = r.watch || r.options.watch_only;
+  if (!r.options.raw.empty()) {
+    if (!r.options.raw.starts_with('/'))
+      return bad_request("--raw must be a path that starts with /");
+    if (watches || !r.arguments.empty() || !(r.selector + r.field_selector + r.output).empty()) {
+      return bad_request("--raw cannot be used with arguments, selectors, --watch or --output");
+    }
+  }
+  if (r.show_labels && prints_documents(r.output))
+    return bad_request("--show-labels cannot be used with -o " + r.output);
+  if (r.options.output_watch_events && !watches)
+    return bad_request("--output-watch-events needs --watch or --watch-only");
+  return {};
 }
 
 struct PrintedTables {
@@ -219,52 +240,58 @@ struct PrintedTables {
 Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> names) {
   PrintedTables out;
   const bool show_kind =
-      names.front().resource != names.back().resource || s->request.options.show_kind;
-  const api::Resource* last = nullptr;
-  std::vector<Row> rows;  // of the kind `last`
-  const auto flush = [&] {
-    out.widths.clear();
-    print_out("{}", format_table(std::exchange(rows, {}), &out.widths));
+      std::ranges::any_of(names, [&](const auto& n) { return n.resource != names[0].resource; }) ||
+      s->request.options.show_kind;
+  struct Section {
+    const api::Resource* resource;
+    Value table;
+    std::vector<Value> rows = {};
   };
+  std::vector<Section> sections;
   for (const NamedResource& n : names) {
-    Result<Value> table = co_await fetch(s, n, kAcceptTable);
+    const Result<Value> table = co_await fetch(s, n, kAcceptTable);
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
-      if (n.name.empty() || names.size() == 1) co_return table.error();
+      if (names.size() == 1) co_return table.error();
       s->report_error(table.error());
       continue;
     }
+    if (Table(*table).kind() != "Table")
+      co_return bad_request(fmt::format("the server has no table for {}; use -o name or -o yaml",
+                                        n.resource->plural));
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
-    Value sorted = Table(*table).rows().json();
-    sort_by(s->request.options.sort_by, sorted.mutable_items(), true);
-    api::edit<Table>(*table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
-    const bool header = !s->request.no_headers && n.resource != last;
-    if (last != nullptr && n.resource != last) {
-      flush();
-      if (!s->request.no_headers) print_out("\n");
-    }
-    const std::string prefix = show_kind ? display_name(*n.resource, "") : "";
-    std::ranges::move(rows_of(Table(*table), s->request, *n.resource, prefix, header),
-                      std::back_inserter(rows));
-    last = n.resource;
-    ++out.tables;
+    if (sections.empty() || sections.back().resource != n.resource)
+      sections.push_back({n.resource, *table});
+    for (const auto row : Table(*table).rows()) sections.back().rows.push_back(row.json());
   }
-  flush();
+  const bool headers = !s->request.no_headers;
+  for (auto& [resource, table, rows] : sections) {
+    SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, rows, true));
+    const Value sorted = Value::array(std::move(rows));
+    api::edit<Table>(table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
+    if (out.tables++ > 0 && headers) print_out("\n");
+    const std::string prefix = show_kind ? display_name(*resource, "") : "";
+    out.widths.clear();
+    print_out("{}", format_table(rows_of(Table(table), s->request, *resource, prefix, headers),
+                                 &out.widths));
+  }
   co_return out;
 }
 
 Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   const Request& r = s->request;
   const bool watch_only = r.options.watch_only;
+  if (r.options.sort_by) print_err("warning: --sort-by does not apply to watch events\n");
   WatchOutput out;
   std::string revision;
   if (!named.name.empty()) {
     // The object's own revision may be too old to watch from.
     const Result<Value> current = co_await fetch(s, named, kAcceptTable);
     const bool absent = !current && current.error().code == Code::not_found;
-    if (!current && !(absent && r.ignore_not_found)) co_return current.error();
-    out.skips_next = watch_only && !absent;
+    if (absent && r.ignore_not_found) co_return 0;
+    if (!current) co_return current.error();
+    out.skips_next = watch_only;
   } else if (watch_only) {
     SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kAcceptTable));
     revision = Table(current).metadata().resource_version();
@@ -292,33 +319,40 @@ Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions
   query.add("resourceVersion", options.resource_version);
   if (!options.label_selector.empty()) query.add("labelSelector", options.label_selector);
   if (!options.field_selector.empty()) query.add("fieldSelector", options.field_selector);
-  http::ClientRequest request{.url = client::path_of(ref) + "?" + query.to_string()};
-  request.headers.add("Accept", accept);
-  SKIFF_CO_TRY(auto stream, co_await cmdutil::open_stream(&s->client, std::move(request)));
   std::string buffer;
-  for (;;) {
-    SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
-    if (chunk.empty()) co_return 0;
-    buffer += chunk;
+  const Sink split_events = [&](std::string_view bytes) -> Result<void> {
+    buffer += bytes;
     for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
-      SKIFF_CO_TRY(const Value event, api::parse_json(buffer.substr(0, end), {1U << 28U, 1000}));
+      SKIFF_TRY(const Value event, api::parse_json(buffer.substr(0, end), {1U << 28U, 1000}));
       buffer.erase(0, end + 1);
       const WatchEvent view(event);
-      if (view.type() == "ERROR") co_return client::error_from_status(view.object());
+      if (view.type() == "ERROR") return client::error_from_status(view.object());
       if (!api::metav1::PartialObjectMetadata(view.object()).metadata().json().is_object())
-        co_return bad_request("invalid watch event");
+        return bad_request("invalid watch event");
       on_event(event);
     }
-  }
+    return flush_output();
+  };
+  SKIFF_CO_CHECK(flush_output());
+  SKIFF_CO_CHECK(co_await stream_body(s, client::path_of(ref) + "?" + query.to_string(),
+                                      split_events, accept));
+  if (!buffer.empty()) co_return unavailable("the watch ended within an event");
+  co_return 0;
 }
 
 Task<Result<int>> run_get(Session* s) {
-  if (!s->request.options.raw.empty()) co_return co_await print_raw(s);
+  SKIFF_CO_CHECK(check_get_flags(s->request));
+  if (!s->request.options.raw.empty()) {
+    SKIFF_CO_CHECK(co_await stream_body(s, s->request.options.raw, print_piece));
+    co_return 0;
+  }
   SKIFF_CO_TRY(const auto names, co_await find_requested(s));
   if (s->failed && names.empty()) co_return 1;
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
+  if (!s->request.options.subresource.empty() && names[0].name.empty())
+    co_return bad_request("--subresource needs the name of an object");
   if (s->request.watch || s->request.options.watch_only) {
     if (names.size() > 1) co_return bad_request("a watch needs a single resource type or object");
     co_return co_await print_and_watch(s, names.front());

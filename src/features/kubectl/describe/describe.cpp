@@ -98,6 +98,8 @@ Task<Result<void>> fetch_and_describe_node(Session* s, corev1::Node node, Descri
   SKIFF_CO_TRY(const Pods pods, co_await list_objects<corev1::Pod>(s, "", options));
   client::Ref ref = client::resources::kLeases.at("kube-node-lease", node.name());
   const auto found = co_await s->client.get(std::move(ref));
+  if (!found && found.error().code != Code::not_found && found.error().code != Code::forbidden)
+    co_return found.error();
   const api::Ptr<api::coordinationv1::Lease> lease(found ? *found : ObjectPtr());
   describe_node(*out, node, *lease, pods, s->env.clock->wall());
   co_return Result<void>();
@@ -207,22 +209,34 @@ Task<Result<void>> add_events(Session* s, ObjectPtr object, Description* out) {
   co_return Result<void>();
 }
 
-Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
+Task<Result<void>> describe_one(Session* s, ObjectPtr object, bool is_only_one) {
   Description out;
   SKIFF_CO_CHECK(co_await describe_kind(s, object, &out));
   const auto& kind = object->kind();
-  const bool events = s->request.options.show_events && kind != "Secret" && kind != "Namespace" &&
-                      kind != "ResourceQuota" && !object->api_version().starts_with("rbac.");
-  if (events) SKIFF_CO_CHECK(co_await add_events(s, object, &out));
+  const bool events = s->request.options.show_events.value_or(is_only_one) && kind != "Secret" &&
+                      kind != "Namespace" && kind != "ResourceQuota" &&
+                      !object->api_version().starts_with("rbac.");
+  if (events) {
+    const Result<void> added = co_await add_events(s, object, &out);
+    // Many users may read an object, but no events.
+    if (!added && added.error().code != Code::forbidden) s->report_error(added.error());
+  }
   print_out("{}", out.take());
   co_return Result<void>();
 }
 
-Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedResource named) {
+// In the form TYPE NAME, a name that no object has is a prefix.
+Task<Result<std::vector<ObjectPtr>>> find_described(Session* s, NamedResource named) {
   client::Ref ref = s->ref_of(named);
+  if (ref.name.empty()) {
+    SKIFF_CO_TRY(auto list, co_await s->client.list(ref, {.label_selector = s->request.selector}));
+    co_return std::move(list.items);
+  }
   const auto exact = co_await s->client.get(ref);
   if (exact) co_return std::vector<ObjectPtr>(1, *exact);
-  if (exact.error().code != Code::not_found || !s->request.files.empty()) co_return exact.error();
+  if (exact.error().code != Code::not_found || s->request.arguments.size() != 2 ||
+      s->request.arguments[0].find('/') != std::string::npos)
+    co_return exact.error();
   ref.name.clear();
   SKIFF_CO_TRY(auto list, co_await s->client.list(ref, {}));
   std::erase_if(list.items, [&](const ObjectPtr& o) { return !o->name().starts_with(named.name); });
@@ -246,23 +260,24 @@ Task<Result<int>> run_describe(Session* s) {
   }
   bool first = true;
   for (const NamedResource& n : names) {
-    std::vector<ObjectPtr> objects;
-    if (!n.name.empty()) {
-      SKIFF_CO_TRY(objects, co_await find_by_name_or_prefix(s, n));
-    } else {
-      SKIFF_CO_TRY(auto list, co_await s->client.list(s->ref_of(*n.resource),
-                                                      {.label_selector = s->request.selector}));
-      objects = std::move(list.items);
+    const auto objects = co_await find_described(s, n);
+    if (!objects) {
+      s->report_error(objects.error());
+      continue;
     }
-    for (const ObjectPtr& object : objects) {
+    for (const ObjectPtr& object : *objects) {
       const bool by_prefix = !n.name.empty() && n.name != object->name();
       if (!first && !by_prefix) print_out("\n\n");
       first = false;
-      SKIFF_CO_CHECK(co_await describe_one(s, object));
+      const auto described =
+          co_await describe_one(s, object, names.size() == 1 && objects->size() == 1 && !by_prefix);
+      if (!described) s->report_error(described.error());
       if (by_prefix) print_out("\n");
     }
   }
-  if (first) print_err("No resources found in {} namespace.\n", s->ns);
+  if (first && !s->failed)
+    print_err("No resources found{}\n",
+              s->request.all_namespaces ? "" : fmt::format(" in {} namespace.", s->ns));
   co_return 0;
 }
 
