@@ -8,7 +8,7 @@ import pytest
 import tools
 from common import SKIFF, run
 from manifests import binding, busybox_pod, manifest, service
-from pods import start_pods, wait_log
+from pods import start_pods, wait_logged
 
 # The exit code and the output must match, and whether there is a message.
 READS = r"""
@@ -163,7 +163,7 @@ def objects(server):
     api.create(binding("limited", "limited", "system:serviceaccount:default:default"))
     config = server.kubectl("config", "view", "--raw").stdout
     server.write("limited", re.sub(r"client-certificate-data.*\n.*", "token: " + api.token("default"), config))
-    wait_log(api, "box", "20\n")
+    wait_logged(api, "box", "20\n")
     api.wait_phase("ended", "Succeeded")
 
 

@@ -17,7 +17,7 @@ import pytest
 import tools
 from common import SKIFF, TIMEOUT, http_get, run
 from manifests import busybox_pod, manifest
-from pods import start_pods, wait_log
+from pods import start_pods, wait_logged
 
 PIPES = dict(stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 IMAGE = "--image=local/busybox:1"
@@ -79,7 +79,7 @@ def pods(server):
     script = "httpd -p 8000 -h /www; seq 20000 | tee /tmp/numbers; exec sleep 1000"
     start_pods(server.api, busybox_pod("box", script, None, labels), busybox_pod("clock", TICKS, None, labels))
     server.api.create(manifest("ConfigMap", "big", data={"a": "line\n" * 20000}))
-    wait_log(server.api, "box", "20000\n")
+    wait_logged(server.api, "box", "20000\n")
 
 
 @pytest.mark.parametrize(
