@@ -162,7 +162,9 @@ Result<client::KubeconfigFiles> config_files(const Request& r) {
 
 // Reading skips what has the wrong type, but editing cannot.
 Result<void> check_shape(const std::string& path) {
-  const Value config = client::read_kubeconfig_file(path).value_or(Value());
+  const Result<Value> read = client::read_kubeconfig_file(path);
+  if (!read) return {};  // missing; Kubeconfig::load() reports other errors
+  const Value& config = *read;
   for (const std::string kind : {"cluster", "context", "user"}) {
     const Value& list = config[kind + "s"];
     const auto is_entry = [&](const Value& entry) {

@@ -91,7 +91,7 @@ Task<Result<PodContainer>> find_live_container(Session* s, std::string argument,
   SKIFF_CO_TRY(const FoundPod found, co_await find_pod(s, std::move(argument)));
   if (const auto phase = found.pod->status().phase(); api::is_terminal_phase(phase)) {
     co_return bad_request(fmt::format(
-        "cannot {} a container in a completed pod; current phase is {}", action, phase.str()));
+        "cannot {} a container in a completed pod; current phase is {}", action, phase));
   }
   co_return choose_container(s->request, found.pod);
 }

@@ -31,7 +31,7 @@ struct PortMapping {
 
 corev1::ServicePort find_service_port(const std::string& text, corev1::Service service) {
   return service.spec().ports().find_if([&](corev1::ServicePort port) {
-    return !text.empty() && port.protocol() != "UDP" &&
+    return !text.empty() && port.protocol().str() != "UDP" &&
            (fmt::to_string(port.port()) == text || port.name() == text);
   });
 }
@@ -53,7 +53,7 @@ Result<std::uint16_t> find_port(const std::string& text, corev1::Pod pod, corev1
       if (target_port.empty() ||
           (port.name() != target_port && fmt::to_string(port.container_port()) != target_port))
         continue;
-      if (port.protocol() != "UDP") return static_cast<std::uint16_t>(port.container_port());
+      if (port.protocol().str() != "UDP") return static_cast<std::uint16_t>(port.container_port());
       is_udp = !service.is_set();
     }
   }
@@ -304,8 +304,8 @@ Task<Result<int>> run_port_forward(Session* s) {
     mappings.push_back(mapping);
   }
   if (const auto phase = found.pod->status().phase(); phase != "Running") {
-    co_return bad_request(fmt::format(
-        "unable to forward port because pod is not running. Current status={}", phase.str()));
+    co_return bad_request(
+        fmt::format("unable to forward port because pod is not running. Current status={}", phase));
   }
   PortForwarder forwarder(s, found.pod);
   SKIFF_CO_CHECK(co_await forwarder.run(mappings, addresses));
