@@ -261,6 +261,7 @@ Result<int> etcd_main(cmdutil::CommandLine& line) {
   for (const char* name : {"advertise-client-urls", "listen-peer-urls", "log-level", "name"}) {
     line.add(name, &ignored, "VALUE", "accepted for compatibility and ignored");
   }
+  line.allow_empty_values();
   SKIFF_CHECK(line.parse("skiff envtest's etcd\n"));
   std::error_code ec;
   fs::create_directories(data_dir, ec);
@@ -273,6 +274,7 @@ Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   ApiFlags a;
   server::ServerOptions o;
   add_api_flags(line, a, o);
+  line.allow_empty_values();
   SKIFF_CHECK(line.parse("skiff envtest's kube-apiserver\n"));
   SKIFF_CHECK(complete_api_options(a, o));
   SKIFF_CHECK(choose_store(a, o));

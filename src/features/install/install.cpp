@@ -487,6 +487,7 @@ Result<int> install_main(cmdutil::CommandLine& line) {
       "binary:\n"
       "pods keep running, and the upgrade is rolled back if the new version does not become "
       "ready.\n";
+  line.allow_empty_arguments();  // values of server flags
   SKIFF_TRY(const auto rest, line.parse(usage, {0, cmdutil::CommandLine::kUnlimited}));
   if (::geteuid() != 0) return bad_request("must be run as root");
   if (packaged && !rest.empty()) return bad_request("--packaged takes no settings");

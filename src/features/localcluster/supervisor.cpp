@@ -438,6 +438,7 @@ Result<int> supervisor_main(cmdutil::CommandLine& line) {
   line.add("fixed-port", &choice.fixed_port, "", "");
   line.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
   line.set_name("skiff");
+  line.allow_empty_arguments();  // values of server flags
   SKIFF_TRY(const auto words,
             line.parse("skiff up starts this process.\n", {3, cmdutil::CommandLine::kUnlimited}));
   daemon::raise_file_limit();

@@ -36,6 +36,14 @@ Result<std::vector<std::string>> CommandLine::parse(std::string usage, Count cou
   SKIFF_TRY(std::vector<std::string> arguments, Flags::parse(args_));
   if (wants_help) return make_error(Code::canceled, kHelpRequested, help_text());
   SKIFF_CHECK(check_count(arguments, count));
+  if (!allows_empty_arguments_ && contains(arguments, ""))
+    return bad_request("an argument is empty");
+  for (const Setting& flag : settings()) {
+    if (allows_empty_values_ || flag.value_name == "TEXT" || flag.value_name.ends_with("..."))
+      continue;
+    if (flag.value.empty())
+      return bad_request(fmt::format("the value of --{} is empty", flag.name));
+  }
   return arguments;
 }
 

@@ -40,6 +40,11 @@ class CommandLine : public Flags {
   Result<std::vector<std::string>> parse_subcommand(std::string usage,
                                                     const std::vector<Subcommand>& subcommands);
 
+  // parse() refuses empty arguments, and empty values of flags other than lists and TEXT, so that a
+  // script's unset variable cannot mean "all" or "the default". These turn that off.
+  void allow_empty_arguments() { allows_empty_arguments_ = true; }
+  void allow_empty_values() { allows_empty_values_ = true; }
+
   // Before parse(): if the first word is `subcommand`, moves it to the name. For a subcommand with
   // its own flags and help.
   bool take_subcommand(std::string_view subcommand);
@@ -61,6 +66,8 @@ class CommandLine : public Flags {
   std::vector<std::string> args_;
   std::string note_;
   std::string usage_;
+  bool allows_empty_arguments_ = false;
+  bool allows_empty_values_ = false;
 };
 
 // Returns the exit code.
