@@ -159,13 +159,13 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
     const std::string scope = s.request.all_namespaces ? "the cluster" : "namespace " + s.ns;
     return {Code::not_found, "nothing changed in " + scope + " from " + retained};
   }
-  if (named.name.empty()) {
+  if (!named.name) {
     return {Code::not_found,
             "no " + std::string(named.resource->plural) + " changed from " + retained};
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
-  return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
-                               ", and has no history from " + retained};
+  return {Code::not_found, display_name(*named.resource, named.name.value()) + " does not exist" +
+                               where + ", and has no history from " + retained};
 }
 
 }  // namespace
@@ -229,7 +229,7 @@ Result<int> undo_main(cmdutil::CommandLine& line) {
 }
 
 Result<NamedResource> single_name(const std::vector<NamedResource>& names, bool allow_type_only) {
-  const bool is_single = names.size() == 1 && (allow_type_only || !names[0].name.empty());
+  const bool is_single = names.size() == 1 && (allow_type_only || names[0].name);
   if (!is_single) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
 }

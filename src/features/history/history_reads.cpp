@@ -46,10 +46,10 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
     query.add("group", std::string(named.resource->group));
     query.add("version", std::string(named.resource->version));
     query.add("resource", std::string(named.resource->plural));
-    if (!named.name.empty()) query.add("name", named.name);
+    if (named.name) query.add("name", named.name.value());
   }
   const bool namespaced = named.resource == nullptr || named.resource->namespaced;
-  const bool all_namespaces = named.name.empty() && s->request.all_namespaces;
+  const bool all_namespaces = !named.name && s->request.all_namespaces;
   if (namespaced && !all_namespaces) query.add("namespace", s->ns);
   query.add("limit", fmt::to_string(page.limit));
   if (page.after != 0) query.add("after", fmt::to_string(page.after));

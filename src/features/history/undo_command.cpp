@@ -273,10 +273,10 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, U
                                               bool exists) {
   const std::int64_t revision = options.to_revision;
   const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name);
+  const std::string name = display_name(r, named.name.value());
   if (revision > 0) {
     const std::string path =
-        client::path_of(s->ref_of(r, named.name)) + exact_revision_query(revision);
+        client::path_of(s->ref_of(r, named.name.value())) + exact_revision_query(revision);
     Result<Value> old = co_await read_document(s, path);
     if (!old && old.error().code == Code::expired)
       co_return co_await unreadable_revision(s, revision);
@@ -330,8 +330,8 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
 Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource named,
                                UndoReport* report) {
   const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name);
-  const std::string path = client::path_of(s->ref_of(r, named.name));
+  const std::string name = display_name(r, named.name.value());
+  const std::string path = client::path_of(s->ref_of(r, named.name.value()));
   SKIFF_CO_TRY(const Value live, co_await read_document(s, path));
   SKIFF_CO_TRY(const EarlierState state,
                co_await find_earlier_state(s, named, options, !live.is_null()));
@@ -340,13 +340,13 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
   }
   const Value& earlier = state.earlier.object;
   if (live.is_null()) {
-    RestoreStep step{RestoreStep::Type::create,       &r,     named.name, s->ns,
+    RestoreStep step{RestoreStep::Type::create,       &r,     named.name.value(), s->ns,
                      document_for_create(r, earlier), earlier};
     co_return co_await undo_deletion(s, options, std::move(step), &state, report);
   }
   RestoreStep step{RestoreStep::Type::update,
                    &r,
-                   named.name,
+                   named.name.value(),
                    s->ns,
                    document_for_update(r, earlier, live),
                    live};
@@ -442,7 +442,7 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
     SKIFF_CO_TRY(named, single_name(names, false));
   }
   if (named.resource != nullptr && named.resource->is("", "namespaces")) {
-    s->ns = named.name;
+    s->ns = named.name.value();
     SKIFF_CO_TRY(before_deletion, co_await revision_before_deletion(s));
     if (before_deletion > 0) named = NamedResource();
   }

@@ -47,7 +47,7 @@ const Change* last_effective_change(Changes changes) {
 // Explains why undo does not revert the creation that ends `changes`.
 Error creation_error(const NamedResource& named, Changes changes) {
   const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name);
+  const std::string name = display_name(r, named.name.value());
   const std::int64_t revision = changes.back().revision;
   if (const Change* deletion = last_significant_change(up_to(changes, revision - 1))) {
     const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
@@ -64,7 +64,7 @@ Error creation_error(const NamedResource& named, Changes changes) {
 }  // namespace
 
 Result<Change> change_to_revert(const NamedResource& named, const History& h, std::int64_t steps) {
-  const std::string name = display_name(*named.resource, named.name);
+  const std::string name = display_name(*named.resource, named.name.value());
   Changes changes = h.changes;
   for (std::int64_t step = 1;; ++step) {
     const Change* c = last_effective_change(changes);
@@ -110,7 +110,7 @@ Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, W
   }
   const bool whole_namespace = named.resource == nullptr;
   const std::string name =
-      whole_namespace ? "namespace " + s->ns : display_name(*named.resource, named.name);
+      whole_namespace ? "namespace " + s->ns : display_name(*named.resource, named.name.value());
   if (!next && !last)
     co_return bad_request(name + " has no retained changes" + missing_history_note(compacted));
   if (next && next->verb == "created" &&

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "output.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/program/cmdutil/flag_types.hpp"
 
@@ -41,22 +40,25 @@ Result<RoutingRule> RoutingRule::parse(std::string_view text) {
 }
 
 Result<WaitCondition> WaitCondition::parse(std::string_view text) {
-  if (text == "delete") return WaitCondition{Type::deleted};
-  if (text == "create") return WaitCondition{Type::created};
+  if (iequals(text, "delete")) return WaitCondition{Type::deleted};
+  if (iequals(text, "create")) return WaitCondition{Type::created};
   const std::string_view kind = next_token(text, '=');
-  if (kind == "condition" && !text.empty()) {
+  if (iequals(kind, "condition") && !text.empty()) {
+    const bool has_value = text.find('=') != text.npos;
     const std::string condition(next_token(text, '='));
-    return WaitCondition{Type::condition, condition, std::string(text.empty() ? "true" : text)};
+    return WaitCondition{Type::condition, condition, std::string(has_value ? text : "true")};
   }
   // The path may have equal signs of its own, in filters.
-  const std::size_t end = text.rfind('}') + 1;
-  if (kind != "jsonpath" || end == 0 || (end < text.size() && text[end] != '=')) {
+  const std::size_t end =
+      text.find('=', text.starts_with('{') ? text.find('}') : text.rfind(']') + 1);
+  if (kind != "jsonpath" || end == 0 || text.empty()) {
     return bad_request(
         "expected delete, create, condition=NAME[=VALUE] or jsonpath={PATH}[=VALUE]");
   }
-  WaitCondition out{Type::path, std::string(text.substr(0, end))};
-  SKIFF_CHECK(execute_jsonpath(out.name, api::Value()));
-  if (end < text.size()) out.value = std::string(text.substr(end + 1));
+  WaitCondition out{Type::path};
+  SKIFF_TRY(out.path, parse_field_path(text.substr(0, end)));
+  if (end != text.npos) out.value = trim(text.substr(end + 1), "'\"");
+  if (out.value == "") return bad_request("expected a value after the equal sign");
   return out;
 }
 

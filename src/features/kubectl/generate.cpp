@@ -1,7 +1,6 @@
 #include "generate.hpp"
 
-#include <filesystem>
-
+#include "key_data.hpp"
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -10,13 +9,12 @@
 #include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/lib/base/files.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
-namespace fs = std::filesystem;
 namespace corev1 = api::corev1;
 namespace rbacv1 = api::rbacv1;
 using api::Document;
@@ -32,49 +30,9 @@ Document<T> new_object(const std::string& name) {
   return object;
 }
 
-Result<std::string> read_file(const std::string& path) {
-  Result<std::string> text = files::read(path);
-  if (text || text.error().code != Code::not_found) return text;
-  return bad_request("error reading " + path + ": no such file or directory");
-}
-
-// --from-literal, --from-file and --from-env-file: key to bytes.
-Result<std::map<std::string, std::string>> read_data(const Options& o) {
-  std::map<std::string, std::string> out;
-  for (const auto& [key, value] : o.from_literal) {
-    const bool quoted =
-        value.size() > 1 && (value[0] == '"' || value[0] == '\'') && value.front() == value.back();
-    out[key] = quoted ? value.substr(1, value.size() - 2) : value;
-  }
-  for (const std::string& file : o.from_file) {
-    const std::size_t equals = file.find('=');
-    const std::string path = equals == std::string::npos ? file : file.substr(equals + 1);
-    std::error_code ec;
-    if (fs::is_directory(path, ec)) {
-      for (const auto& entry : fs::directory_iterator(path, ec)) {
-        if (!entry.is_regular_file(ec)) continue;
-        SKIFF_TRY(out[entry.path().filename().string()], read_file(entry.path().string()));
-      }
-      continue;
-    }
-    const std::string key =
-        equals == std::string::npos ? fs::path(path).filename().string() : file.substr(0, equals);
-    SKIFF_TRY(out[key], read_file(path));
-  }
-  for (const std::string& file : o.from_env_file) {
-    SKIFF_TRY(const std::string text, read_file(file));
-    for (const std::string& line : split_nonempty<std::string>(text, "\n")) {
-      const std::size_t equals = line.find('=');
-      if (line[0] == '#' || equals == std::string::npos) continue;
-      out[line.substr(0, equals)] = line.substr(equals + 1);
-    }
-  }
-  return out;
-}
-
 Result<Value> config_map(const std::string& name, const Request& r) {
   auto object = new_object<corev1::ConfigMap>(name);
-  SKIFF_TRY(const auto data, read_data(r.options));
+  SKIFF_TRY(const auto data, read_key_data(r.options));
   for (const auto& [key, value] : data) {
     if (api::is_utf8(value)) {
       object.edit().data().set(key, value);
@@ -90,14 +48,17 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
   auto object = new_object<corev1::Secret>(name);
   const auto edit = object.edit();
   if (subtype == "generic") {
-    SKIFF_TRY(const auto data, read_data(o));
+    SKIFF_TRY(const auto data, read_key_data(o));
     for (const auto& [key, value] : data) edit.data().set(key, base64_encode(value));
     edit.set_type(omit_empty(o.type));
     return object.json();
   }
   if (subtype == "tls") {
-    SKIFF_TRY(const std::string cert, read_file(o.cert));
-    SKIFF_TRY(const std::string key, read_file(o.key));
+    if (o.cert.empty() || o.key.empty()) return bad_request("--cert and --key are required");
+    SKIFF_TRY(const std::string cert, read_flag_file(o.cert));
+    SKIFF_TRY(const std::string key, read_flag_file(o.key));
+    if (const Result<void> valid = http::check_identity({cert, key}); !valid)
+      return bad_request(valid.error().message);
     edit.data().set("tls.crt", base64_encode(cert));
     edit.data().set("tls.key", base64_encode(key));
     edit.set_type("kubernetes.io/tls");
@@ -105,13 +66,23 @@ Result<Value> secret(const std::string& subtype, const std::string& name, const 
   }
   if (subtype != "docker-registry")
     return bad_request("expected create secret generic|tls|docker-registry NAME");
+  edit.set_type("kubernetes.io/dockerconfigjson");
+  for (const std::string& source : o.from_file) {
+    const Result<KeyValue> keyed = KeyValue::parse(source);
+    SKIFF_TRY(const std::string bytes, read_flag_file(keyed ? keyed->value : source));
+    edit.data().set(keyed ? keyed->key : ".dockerconfigjson", base64_encode(bytes));
+  }
+  if (!o.from_file.empty()) return object.json();
+  if (o.docker_username.empty() || o.docker_password.empty() || o.docker_server.empty()) {
+    return bad_request(
+        "--docker-username, --docker-password and --docker-server must not be empty");
+  }
   Value login = Value::object({{"username", o.docker_username}, {"password", o.docker_password}});
   if (!o.docker_email.empty()) login.set("email", o.docker_email);
   login.set("auth", base64_encode(o.docker_username + ":" + o.docker_password));
   Value config = Value::object();
   config.member("auths").set(o.docker_server, std::move(login));
   edit.data().set(".dockerconfigjson", base64_encode(api::to_json(config)));
-  edit.set_type("kubernetes.io/dockerconfigjson");
   return object.json();
 }
 
@@ -133,7 +104,7 @@ Result<Value> deployment(const std::string& name, const Request& r) {
   auto object = new_object<api::appsv1::Deployment>(name);
   object.edit().metadata().labels().set("app", name);
   const auto spec = object.edit().spec();
-  spec.set_replicas(r.replicas < 0 ? 1 : r.replicas);
+  spec.set_replicas(r.replicas.value_or(1));
   spec.selector().match_labels().set("app", name);
   spec.strategy();
   spec.template_().metadata().labels().set("app", name);
@@ -154,7 +125,7 @@ void fill_job_spec(api::Editor<api::batchv1::JobSpec> spec, const std::string& n
                    const Request& r, corev1::RestartPolicy::Constant restart_policy) {
   spec.template_().metadata();
   const auto pod = spec.template_().spec();
-  const auto container = pod.containers().add().set_image(r.options.image[0]).set_name(name);
+  const auto container = pod.containers().add().set_image(r.options.image.back()).set_name(name);
   container.resources();
   if (!r.after_dashes.empty()) container.set_command(r.after_dashes);
   pod.set_restart_policy(restart_policy);
@@ -187,6 +158,10 @@ Result<Value> service(const std::string& subtype, const std::string& name, const
   const std::string type = service_type(subtype);
   if (type.empty())
     return bad_request("expected create service clusterip|nodeport|loadbalancer|externalname NAME");
+  if (type == "ExternalName" && r.options.external_name.empty())
+    return bad_request("--external-name is required");
+  if (type != "ExternalName" && r.options.tcp.empty() && r.options.clusterip != "None")
+    return bad_request("--tcp is required");
   auto object = new_object<corev1::Service>(name);
   object.edit().metadata().labels().set("app", name);
   const auto spec = object.edit().spec();
@@ -204,14 +179,35 @@ Result<Value> service(const std::string& subtype, const std::string& name, const
   return object.json();
 }
 
+std::vector<std::string> role_verbs(Session& s) {
+  constexpr const char* kStandard =
+      "get list watch create update patch delete deletecollection proxy use bind escalate "
+      "impersonate";
+  const Options& o = s.request.options;
+  if (contains(o.verb, "*")) return {"*"};
+  std::vector<std::string> out;
+  for (const std::string& verb : o.verb) {
+    if (!o.resource.empty() && !lists_verb(kStandard, verb))
+      s.warn("unusual verb \"" + verb + "\"");
+    if (!contains(out, verb)) out.push_back(verb);
+  }
+  return out;
+}
+
 // --verb=get,list --resource=pods,deployments.apps/scale: one rule for each API group.
-Result<Value> role(const char* kind, const std::string& name, const Request& r) {
-  const auto& verbs = r.options.verb;
+Result<Value> role(const char* kind, const std::string& name, Session& s) {
+  const Request& r = s.request;
+  const std::vector<std::string> verbs = role_verbs(s);
   if (verbs.empty()) return bad_request("at least one verb must be specified");
   std::map<std::string, std::vector<std::string>> by_group;
   for (const std::string& given : r.options.resource) {
     const std::size_t slash = given.find('/');
-    SKIFF_TRY(const auto named, parse_names({given.substr(0, slash)}));
+    if (given == "*" || (given.starts_with("*.") && slash == std::string::npos)) {
+      by_group[given == "*" ? "" : given.substr(2)].emplace_back("*");
+      continue;
+    }
+    SKIFF_TRY(const auto named, parse_names({given.substr(0, slash)}, s.discovered_resources));
+    if (named.size() != 1) return bad_request("\"" + given + "\" is not a single resource type");
     const api::Resource& resource = *named.front().resource;
     by_group[std::string(resource.group)].push_back(
         std::string(resource.plural) + (slash == std::string::npos ? "" : given.substr(slash)));
@@ -236,7 +232,8 @@ Result<Value> role_binding(const char* kind, const std::string& name, const Requ
   constexpr const char* kGroup = "rbac.authorization.k8s.io";
   const bool cluster_role = !r.options.clusterrole.empty();
   const std::string& role_name = cluster_role ? r.options.clusterrole : r.options.role;
-  if (role_name.empty()) return bad_request("exactly one of clusterrole or role must be specified");
+  if (cluster_role != r.options.role.empty())
+    return bad_request("exactly one of clusterrole or role must be specified");
   auto object = new_object<rbacv1::RoleBinding>(name);
   const auto role_ref = object.edit().set_kind(kind).role_ref();
   role_ref.set_api_group(kGroup)
@@ -263,12 +260,22 @@ Result<Value> quota(const std::string& name, const Request& r) {
 }
 
 Result<Value> disruption_budget(const std::string& name, const Request& r) {
+  if (r.selector.empty()) return bad_request("--selector is required");
+  if (r.options.max_unavailable.is_null() == r.options.min_available.is_null()) {
+    return bad_request("pass either --min-available or --max-unavailable");
+  }
   auto object = new_object<api::policyv1::PodDisruptionBudget>(name);
   const auto spec = object.edit().spec();
   if (!r.options.max_unavailable.is_null()) spec.set_max_unavailable(r.options.max_unavailable);
   if (!r.options.min_available.is_null()) spec.set_min_available(r.options.min_available);
-  SKIFF_TRY(const Value labels, parse_key_values(r.selector));
-  spec.selector().set_match_labels(StringMap(labels));
+  SKIFF_TRY(const auto selector, api::LabelSelector::parse(r.selector));
+  for (const auto& [key, op, values] : selector.requirements()) {
+    if (op != api::LabelSelector::Operator::in || values.size() != 1 ||
+        spec.view().selector().match_labels().contains(key)) {
+      return bad_request("--selector supports only KEY=VALUE,... here; use create -f for others");
+    }
+    spec.selector().match_labels().set(key, values[0]);
+  }
   const auto status = object.edit().status();
   status.set_current_healthy(0).set_desired_healthy(0).set_disruptions_allowed(0).set_expected_pods(
       0);
@@ -328,8 +335,6 @@ Result<Value> generate_named(const std::string& type, const std::string& name, c
   if (type == "ingress" || type == "ing") return ingress(name, r);
   if (type == "job") return job(name, r);
   if (type == "cronjob" || type == "cj") return cron_job(name, r);
-  if (type == "role") return role("Role", name, r);
-  if (type == "clusterrole") return role("ClusterRole", name, r);
   if (type == "rolebinding") return role_binding("RoleBinding", name, r);
   if (type == "clusterrolebinding") return role_binding("ClusterRoleBinding", name, r);
   if (type == "quota" || type == "resourcequota") return quota(name, r);
@@ -354,7 +359,8 @@ StringMap selector_labels(const Value& object) {
   return labels.is_set() ? labels : corev1::Service(object).spec().selector();
 }
 
-Result<Value> generate(const std::vector<std::string>& arguments, const Request& r) {
+Result<Value> generate(const std::vector<std::string>& arguments, Session& s) {
+  const Request& r = s.request;
   if (arguments.empty()) return bad_request("must specify one of -f and -k");
   const std::string& type = arguments[0];
   const bool has_subtype = type == "secret" || type == "service" || type == "svc";
@@ -364,6 +370,9 @@ Result<Value> generate(const std::vector<std::string>& arguments, const Request&
         fmt::format("exactly one NAME is required, got {}",
                     arguments.size() + 1 < expected ? 0 : arguments.size() + 1 - expected));
   }
+  SKIFF_CHECK(check_object_name(arguments.back()));
+  if (type == "role") return role("Role", arguments[1], s);
+  if (type == "clusterrole") return role("ClusterRole", arguments[1], s);
   if (type == "secret") return secret(arguments[1], arguments[2], r);
   if (has_subtype) return service(arguments[1], arguments[2], r);
   return generate_named(type, arguments[1], r);

@@ -11,7 +11,7 @@ namespace skiff::kubectl {
 
 // `arguments` are the arguments of `create`: a type and usually a name. Includes the empty fields
 // that upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
-Result<api::Value> generate(const std::vector<std::string>& arguments, const Request& request);
+Result<api::Value> generate(const std::vector<std::string>& arguments, Session& session);
 
 // "NodePort" for the subtype "nodeport" of `create service`; "" for an unknown one.
 std::string service_type(std::string_view subtype);

@@ -2,7 +2,6 @@
 
 #include <deque>
 
-#include "skiff/api/selector.hpp"
 #include "skiff/api/views/apidiscovery.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/kubectl/session.hpp"
@@ -95,7 +94,9 @@ Task<Result<std::vector<NamedResource>>> find_names(Session* s,
                                                     std::vector<std::string> arguments) {
   auto names = parse_names(arguments, s->discovered_resources);
   const bool unknown = !names && names.error().reason == kUnknownResourceType;
-  if (!unknown) co_return names;
+  // A category, such as "all", may include custom resources.
+  const bool has_several_types = names && arguments.size() == 1 && names->size() > 1;
+  if (!unknown && !has_several_types) co_return names;
   SKIFF_CO_CHECK(co_await discover_resources(s));
   names = parse_names(arguments, s->discovered_resources);
   if (!names) co_return with_suggestion(*s, names.error());
@@ -104,54 +105,6 @@ Task<Result<std::vector<NamedResource>>> find_names(Session* s,
 
 Task<Result<std::vector<NamedResource>>> find_name(Session* s, std::string argument) {
   return find_names(s, std::vector<std::string>(1, argument));
-}
-
-Task<Result<std::vector<Value>>> find_manifests(Session* s) {
-  const Request& r = s->request;
-  SKIFF_CO_TRY(auto documents, read_manifests(r.files, r.recursive));
-  // For expose, --selector is the Service's.
-  SKIFF_CO_TRY(const auto selector,
-               api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));
-  std::erase_if(documents, [&](const Value& d) {
-    return !selector.matches(api::ObjectView(d).labels().json());
-  });
-  std::vector<Value> out;
-  for (Value& document : documents) {
-    if (resource_of(*s, document) == nullptr) SKIFF_CO_CHECK(co_await discover_resources(s));
-    const Resource* resource = resource_of(*s, document);
-    const api::metav1::PartialObjectMetadata object(document);
-    const auto& ns = object.ns();
-    if (resource == nullptr) {
-      // The others may include its CRD, so that a second attempt succeeds.
-      s->report_error(bad_request(fmt::format(
-          "resource mapping not found for name: \"{}\" namespace: \"{}\": no matches for kind "
-          "\"{}\" in version \"{}\"\nensure CRDs are installed first",
-          object.name(), ns, object.kind(), object.api_version())));
-    } else if (object.name().empty() && r.verb != "create") {
-      // A request without a name would act on the whole collection.
-      s->report_error(bad_request("resource name may not be empty"));
-    } else if (resource->namespaced && !ns.empty() && !r.ns.empty() && ns != r.ns) {
-      s->report_error(bad_request(fmt::format(
-          "the namespace from the provided object \"{0}\" does not match the namespace \"{1}\". "
-          "You must pass '--namespace={0}' to perform this operation.",
-          ns, r.ns)));
-    } else {
-      out.push_back(std::move(document));
-    }
-  }
-  if (documents.empty()) co_return bad_request("no objects passed to " + r.verb);
-  co_return out;
-}
-
-Task<Result<std::vector<NamedResource>>> find_requested(Session* s) {
-  if (s->request.files.empty()) co_return co_await find_names(s, s->request.arguments);
-  SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
-  std::vector<NamedResource> out;
-  for (const Value& document : documents) {
-    const client::Ref ref = ref_for(*s, *resource_of(*s, document), document);
-    out.push_back({resource_of(*s, document), ref.name, ref.ns});
-  }
-  co_return out;
 }
 
 }  // namespace skiff::kubectl

@@ -31,7 +31,7 @@ std::string usage_text() {
 }
 
 Error unknown_verb(const std::string& verb) {
-  if (lists_verb("alpha certificate kuberc options plugin", verb)) {
+  if (lists_verb("alpha kuberc options plugin", verb)) {
     return bad_request("skiff kubectl does not support \"" + verb + "\"; use the full kubectl");
   }
   std::vector<std::string> known;
@@ -52,16 +52,11 @@ Result<void> check_arguments(const Request& r) {
       {"auth whoami", 1},   {"auth can-i", 3},   {"cluster-info", 1}, {"completion", 1},
       {"diff", 0},          {"events", 0},       {"proxy", 0},        {"replace", 0},
       {"top", 2},           {"version", 0}};
-  const char* files_or_names = "autoscale create delete describe edit expose get patch scale wait";
   if (r.arguments.empty()) return {};
   for (const auto& [command, limit] : kLimits) {
     if (command != r.verb && command != r.verb + " " + r.arguments[0]) continue;
     if (r.arguments.size() > limit)
       return bad_request("unexpected argument \"" + r.arguments[limit] + "\"");
-  }
-  if (!r.files.empty() && lists_verb(files_or_names, r.verb)) {
-    return bad_request("unexpected argument \"" + r.arguments[0] +
-                       "\": it cannot be combined with -f");
   }
   return {};
 }
@@ -78,6 +73,12 @@ Result<void> prepare(Request& r) {
   if (r.verb != "explain") {
     SKIFF_TRY(r.output, resolve_format(r.output, r.options.output_template));
   }
+  if (r.output == "wide" && !lists_verb("api-resources get", r.verb))
+    return bad_request(r.verb + " has no -o wide");
+  if (r.options.list && !r.output.empty()) return bad_request("--list cannot be combined with -o");
+  if (r.options.force_conflicts && !r.options.server_side)
+    return bad_request("--force-conflicts needs --server-side");
+  if (!r.ns.empty()) SKIFF_CHECK(check_object_name(r.ns));
   return check_arguments(r);
 }
 
@@ -120,9 +121,16 @@ Result<client::ClusterAccess> find_access(const Request& r) {
   return target.access();
 }
 
+// Whether the command only prints an object that it makes from its flags.
+bool needs_no_cluster(const Request& r) {
+  return r.dry_run == DryRun::client && lists_verb("create run", r.verb) && r.files.empty() &&
+         r.options.from.empty() && r.kubeconfig.empty() && r.context.empty();
+}
+
 Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
                int* exit_code) {
   auto access = find_access(request);
+  if (!access && needs_no_cluster(request)) access = client::ClusterAccess();
   Result<int> result = 1;
   const int failure_code =
       request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
@@ -146,6 +154,9 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 Result<int> kubectl_main(cmdutil::CommandLine& line) {
   line.set_name("error");
+  // Each verb treats them as kubectl does.
+  line.allow_empty_arguments();
+  line.allow_empty_values();
   std::vector<std::string> after_dashes = line.take_after_dashes();
   std::vector<std::string>& args = line.args();
   if (!args.empty() && args.front() == "__complete") {
@@ -173,6 +184,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
                              request.after_dashes.end());
   }
+  SKIFF_CHECK(check_subcommand_flags(line, request));
   SKIFF_CHECK(prepare(request));
   if (request.options.client) {
     if (!request.output.empty()) return bad_request("--client has no output formats");

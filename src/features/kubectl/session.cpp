@@ -1,13 +1,10 @@
 #include "skiff/features/kubectl/session.hpp"
 
 #include <algorithm>
-#include <filesystem>
-#include <iostream>
 #include <sstream>
 
 #include "output.hpp"
 #include "skiff/api/views/meta.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
@@ -15,7 +12,6 @@
 namespace skiff::kubectl {
 namespace {
 
-namespace fs = std::filesystem;
 using api::Resource;
 using api::Value;
 using api::metav1::TypeMeta;
@@ -54,75 +50,35 @@ const Resource* resolve_type_name(const std::string& type_name,
   return nullptr;
 }
 
-Result<void> add_resources(const std::string& list, const std::string& name,
-                           std::span<const Resource> discovered, std::vector<NamedResource>& out) {
-  std::stringstream type_names(list.empty() ? "," : list);  // "" is one unknown type
+// A list of types and categories, such as "po,svc" or "all". Each type appears once.
+Result<std::vector<const Resource*>> resolve_types(const std::string& list,
+                                                   std::span<const Resource> discovered) {
+  std::vector<const Resource*> out;
+  const auto add = [&](const Resource& r) {
+    const auto is_same = [&](const Resource* other) { return other->is(r.group, r.plural); };
+    if (std::ranges::none_of(out, is_same)) out.push_back(&r);
+  };
+  std::stringstream type_names(list + ",");  // "" is one unknown type
   for (std::string type_name; std::getline(type_names, type_name, ',');) {
-    if (type_name == "all") {
-      for (const Resource& r : api::resources()) {
-        const bool in_category = std::ranges::count(r.categories, "all") != 0;
-        if (in_category && r.group == r.storage_group && r.version == r.storage_version) {
-          out.push_back({&r, name});
-        }
-      }
+    if (const Resource* r = resolve_type_name(type_name, discovered)) {
+      add(*r);
       continue;
     }
-    const Resource* r = resolve_type_name(type_name, discovered);
-    if (r == nullptr) {
-      return Error{
-          Code::bad_request, "the server doesn't have a resource type \"" + type_name + "\"",
-          std::make_shared<ErrorDetails>(ErrorDetails{.kind = type_name}), kUnknownResourceType};
-    }
-    out.push_back({r, name});
-  }
-  return {};
-}
-
-constexpr std::size_t kMaxManifestBytes = 256U << 20U;
-
-Result<void> read_stream(const std::string& name, const std::string& text,
-                         std::vector<Value>& out) {
-  auto documents = api::parse_yaml_stream(text, {kMaxManifestBytes, 1000});
-  if (!documents) return annotate(documents.error(), "error parsing " + name);
-  for (Value& d : *documents) {
-    if (TypeMeta(d).kind() == "List") {
-      for (const auto item : api::metav1::PartialObjectMetadataList(d).items()) {
-        out.push_back(item.json());
+    bool is_category = false;
+    for (const std::span<const Resource> resources : {api::resources(), discovered}) {
+      for (const Resource& r : resources) {
+        if (std::ranges::count(r.categories, type_name) == 0) continue;
+        if (r.group != r.storage_group || r.version != r.storage_version) continue;
+        is_category = true;
+        add(r);
       }
-    } else {
-      out.push_back(std::move(d));
     }
+    if (is_category) continue;
+    return Error{Code::bad_request, "the server doesn't have a resource type \"" + type_name + "\"",
+                 std::make_shared<ErrorDetails>(ErrorDetails{.kind = type_name}),
+                 kUnknownResourceType};
   }
-  return {};
-}
-
-Result<void> read_manifest(const fs::path& path, std::vector<Value>& out) {
-  const Result<std::string> text = files::read(path, kMaxManifestBytes);
-  if (!text && text.error().code == Code::not_found) {
-    return bad_request("the path \"" + path.string() + "\" does not exist");
-  }
-  if (!text) return text.error();
-  return read_stream(path.string(), *text, out);
-}
-
-bool is_manifest(const fs::path& path) {
-  const std::string e = path.extension();
-  return e == ".yaml" || e == ".yml" || e == ".json";
-}
-
-Result<void> read_directory(const fs::path& path, bool recursive, std::vector<Value>& out) {
-  std::vector<fs::path> files;
-  std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(path, ec)) {
-    if (entry.is_directory(ec)) {
-      if (recursive) SKIFF_CHECK(read_directory(entry.path(), true, out));
-    } else if (is_manifest(entry.path())) {
-      files.push_back(entry.path());
-    }
-  }
-  std::sort(files.begin(), files.end());
-  for (const fs::path& file : files) SKIFF_CHECK(read_manifest(file, out));
-  return {};
+  return out;
 }
 
 }  // namespace
@@ -141,7 +97,7 @@ client::Ref Session::ref_of(const Resource& r, std::string name) const {
 }
 
 client::Ref Session::ref_of(const NamedResource& named) const {
-  client::Ref ref = ref_of(*named.resource, named.name);
+  client::Ref ref = ref_of(*named.resource, named.name.value_or(""));
   if (named.resource->namespaced && !named.ns.empty()) ref.ns = named.ns;
   return ref;
 }
@@ -149,6 +105,15 @@ client::Ref Session::ref_of(const NamedResource& named) const {
 void Session::report_error(const Error& error) {
   print_err("{}\n", error_line(error));
   failed = true;
+}
+
+bool Session::check(const ResultBase& result) {
+  if (!result) report_error(result.error());
+  return result.has_value();
+}
+
+void Session::warn(const std::string& text) {
+  if (warnings_.insert(text).second) print_err("Warning: {}\n", text);
 }
 
 Task<Result<Value>> Session::get(std::string path, std::string accept) {
@@ -163,25 +128,41 @@ Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& a
                                                std::span<const Resource> discovered) {
   std::vector<NamedResource> out;
   if (arguments.empty()) return out;
-  const bool has_slash = arguments[0].find('/') != std::string::npos;
-  if (has_slash) {
-    for (const std::string& argument : arguments) {
-      const std::size_t slash = argument.find('/');
-      if (slash == std::string::npos || slash + 1 == argument.size()) {
-        return bad_request(
-            "there is no need to specify a resource type as a separate argument when passing "
-            "arguments in resource/name form (e.g. 'kubectl get resource/<resource_name>' "
-            "instead of 'kubectl get resource resource/<resource_name>'");
+  const auto has_slash = [](const std::string& a) { return a.find('/') != std::string::npos; };
+  if (std::ranges::none_of(arguments, has_slash)) {
+    SKIFF_TRY(const auto types, resolve_types(arguments[0], discovered));
+    if (arguments.size() > 1 && types.size() > split(arguments[0], ',').size()) {
+      return bad_request("a name cannot be combined with a category of types");
+    }
+    for (const Resource* type : types) {
+      if (arguments.size() == 1) out.push_back({type, std::nullopt});
+      for (const std::string& name : std::span(arguments).subspan(1)) {
+        SKIFF_CHECK(check_object_name(name));
+        out.push_back({type, name});
       }
-      SKIFF_CHECK(
-          add_resources(argument.substr(0, slash), argument.substr(slash + 1), discovered, out));
     }
     return out;
   }
-  if (arguments.size() == 1) SKIFF_CHECK(add_resources(arguments[0], "", discovered, out));
-  for (std::size_t i = 1; i < arguments.size(); ++i)
-    SKIFF_CHECK(add_resources(arguments[0], arguments[i], discovered, out));
+  for (const std::string& argument : arguments) {
+    if (!has_slash(argument)) {
+      return bad_request(
+          "there is no need to specify a resource type as a separate argument when passing "
+          "arguments in resource/name form (e.g. 'kubectl get resource/<resource_name>' "
+          "instead of 'kubectl get resource resource/<resource_name>'");
+    }
+    std::string_view name = argument;
+    SKIFF_TRY(const auto types, resolve_types(std::string(next_token(name, '/')), discovered));
+    if (types.size() != 1) return bad_request("expected a single type in \"" + argument + "\"");
+    SKIFF_CHECK(check_object_name(name));
+    out.push_back({types[0], std::string(name)});
+  }
   return out;
+}
+
+Result<void> check_object_name(std::string_view name) {
+  if (name.empty()) return bad_request("resource name may not be empty");
+  if (name != "." && name != ".." && name.find_first_of("/%") == name.npos) return {};
+  return bad_request(fmt::format("invalid resource name \"{}\"", name));
 }
 
 std::string display_name(const Resource& r, std::string_view name) {
@@ -198,28 +179,6 @@ const Resource* resource_of(const Session& s, const Value& object) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }
   return api::find_kind(gv->group, gv->version, kind);
-}
-
-Result<std::vector<Value>> read_manifests(const std::vector<std::string>& files, bool recursive) {
-  std::vector<Value> out;
-  for (const std::string& file : files) {
-    std::error_code ec;
-    if (file == "-") {
-      std::stringstream text;
-      text << std::cin.rdbuf();
-      SKIFF_CHECK(read_stream("STDIN", text.str(), out));
-    } else if (fs::is_directory(file, ec)) {
-      SKIFF_CHECK(read_directory(file, recursive, out));
-    } else {
-      SKIFF_CHECK(read_manifest(file, out));
-    }
-  }
-  if (out.empty()) return bad_request("no objects passed to apply");
-  for (const Value& object : out) {
-    if (TypeMeta(object).kind().empty())
-      return bad_request("Object 'Kind' is missing in '" + api::to_json(object) + "'");
-  }
-  return out;
 }
 
 }  // namespace skiff::kubectl

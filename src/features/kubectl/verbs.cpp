@@ -8,7 +8,7 @@ constexpr VerbEntry kVerbs[] = {
     {"get", run_get,
      "get TYPE[,TYPE...] [NAME...] | TYPE/NAME...  [-o FORMAT] [-A] [-l LABELS] [-w]"},
     {"describe", run_describe, "describe TYPE [NAME...] | TYPE/NAME"},
-    {"apply", run_apply, "apply -f FILE|DIRECTORY|-  [--server-side]"},
+    {"apply", run_apply, "apply -f FILE|DIRECTORY|URL|-  [--server-side]"},
     {"diff", run_diff, "diff -f FILE"},
     {"create", run_create, "create -f FILE | TYPE NAME [FLAGS]"},
     {"run", run_run, "run NAME --image=IMAGE [-- ARGUMENTS]"},
@@ -17,8 +17,8 @@ constexpr VerbEntry kVerbs[] = {
     {"edit", run_edit, "edit TYPE/NAME"},
     {"patch", run_patch, "patch TYPE NAME -p PATCH"},
     {"replace", run_replace, "replace -f FILE"},
-    {"label", run_label, "label TYPE NAME KEY=VALUE... KEY-..."},
-    {"annotate", run_annotate, "annotate TYPE NAME KEY=VALUE... KEY-..."},
+    {"label", run_label_or_annotate, "label TYPE NAME KEY=VALUE... KEY-..."},
+    {"annotate", run_label_or_annotate, "annotate TYPE NAME KEY=VALUE... KEY-..."},
     {"set", run_set, "set image|env|resources|serviceaccount TYPE/NAME CHANGE..."},
     {"scale", run_scale, "scale TYPE/NAME --replicas=N"},
     {"autoscale", run_autoscale, "autoscale TYPE/NAME --max=N"},
@@ -34,10 +34,11 @@ constexpr VerbEntry kVerbs[] = {
     {"events", run_events, "events [--for TYPE/NAME] [-w]"},
     {"top", run_top, "top node|pod [NAME]"},
     {"explain", run_explain, "explain TYPE[.FIELD...]"},
-    {"cordon", run_cordon, "cordon NODE"},
-    {"uncordon", run_uncordon, "uncordon NODE"},
+    {"cordon", run_cordon_or_uncordon, "cordon NODE"},
+    {"uncordon", run_cordon_or_uncordon, "uncordon NODE"},
     {"drain", run_drain, "drain NODE [--ignore-daemonsets] [--delete-emptydir-data]"},
     {"taint", run_taint, "taint nodes NAME KEY=VALUE:EFFECT | KEY-"},
+    {"certificate", run_certificate, "certificate approve|deny NAME..."},
     {"api-resources", run_api_resources, "api-resources"},
     {"api-versions", run_api_versions, "api-versions"},
     {"auth", run_auth, "auth can-i VERB TYPE | whoami"},
@@ -46,6 +47,67 @@ constexpr VerbEntry kVerbs[] = {
     {"config", nullptr, "config view|get-contexts|use-context|set-context|set-cluster|unset|..."},
     {"completion", nullptr, "completion bash|zsh|fish"},
 };
+
+// A verb has only the flags that it acts on. Without a verb, the help shows all.
+bool takes_flag(const Request& r, const char* verbs) {
+  return r.verb.empty() || lists_verb(verbs, r.verb);
+}
+
+void add_selection_flags(cmdutil::Flags& f, Request& r) {
+  // A blank selector must count as none, because it would match everything.
+  const auto trimmed = [](std::string_view text) { return Result<std::string>(trim(text)); };
+  if (takes_flag(r,
+                 "annotate apply cordon create delete describe diff drain get label logs rollout "
+                 "scale set taint top uncordon wait"))
+    f.add("selector", &r.selector, "LABELS", "label selector", trimmed, 'l');
+  if (takes_flag(r, "annotate auth cluster-info delete describe events get label top wait"))
+    f.add("all-namespaces", &r.all_namespaces, "", "act on all namespaces", 'A');
+  if (takes_flag(r, "annotate delete get label top wait"))
+    f.add("field-selector", &r.field_selector, "FIELDS", "field selector", trimmed);
+  if (takes_flag(r, "annotate apply delete label scale set taint wait"))
+    f.add("all", &r.all, "", "select all objects of the resource type");
+  if (takes_flag(r, "delete get"))
+    f.add("ignore-not-found", &r.ignore_not_found, "", "do not fail if an object does not exist");
+  if (takes_flag(r, "api-resources auth events get top"))
+    f.add("no-headers", &r.no_headers, "", "omit the header line");
+  if (takes_flag(r, "get"))
+    f.add("show-labels", &r.show_labels, "", "show labels as the last column");
+  // `rollout status` watches by default; get and events only with --watch.
+  if (takes_flag(r, "events get rollout"))
+    f.add("watch", r.verb == "rollout" ? &r.wait : &r.watch, "", "watch for changes", 'w');
+}
+
+void add_write_flags(cmdutil::Flags& f, Request& r) {
+  const cmdutil::Choice<DryRun> dry_runs{
+      {"none", DryRun::none}, {"client", DryRun::client}, {"server", DryRun::server}};
+  if (takes_flag(r,
+                 "annotate apply autoscale cordon create delete drain expose label patch replace "
+                 "rollout run scale set taint uncordon")) {
+    f.add("dry-run", &r.dry_run, "none|client|server",
+          "show the result without persisting it (default {})", dry_runs)
+        .imply("client");
+  }
+  if (takes_flag(r, "apply delete replace run")) {
+    f.add("force", &r.force, "",
+          "delete: skip graceful termination; apply, replace: delete and create again");
+    f.add("wait", &r.wait, "", "wait until deletion completes (default true)");
+  }
+  if (takes_flag(r, "apply delete drain replace run")) {
+    f.add("grace-period", &r.grace_period, "SECONDS",
+          "termination grace period in seconds (default: the object's own)");
+  }
+  if (r.verb == "wait") r.timeout = 30s;
+  if (takes_flag(r, "apply delete drain replace rollout run scale wait")) {
+    f.add("timeout", &r.timeout, "DURATION", "maximum time to wait, such as 30s",
+          api::parse_go_duration);
+  }
+  if (lists_verb("create scale", r.verb))
+    f.add("replicas", &r.replicas, "N", "number of replicas", cmdutil::AtLeast<std::int64_t>{0});
+  if (r.verb == "rollout") {
+    f.add("to-revision", &r.to_revision, "N",
+          "revision for rollout undo (default: the previous one)");
+  }
+}
 
 }  // namespace
 
@@ -65,11 +127,13 @@ void add_flags(cmdutil::Flags& f, Request& r) {
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   f.add("context", &r.context, "NAME", "kubeconfig context to use");
   f.add("namespace", &r.ns, "NS", "namespace to use (default: from the kubeconfig context)", 'n');
-  f.add("output", &r.output, "FORMAT",
-        "output format: json, yaml, name, wide, jsonpath=..., "
-        "custom-columns=...",
-        'o');
-  if (is_verb("apply create replace")) {
+  if (!is_verb("api-versions attach cordon cp describe diff drain exec logs port-forward proxy top "
+               "uncordon"))
+    f.add("output", &r.output, "FORMAT",
+          "output format: json, yaml, name, wide, jsonpath=..., "
+          "custom-columns=...",
+          'o');
+  if (is_verb("apply create edit replace taint")) {
     r.field_validation = "Strict";
     const cmdutil::Choice<std::string> levels{{"strict", "Strict"},
                                               {"warn", ""},
@@ -80,10 +144,6 @@ void add_flags(cmdutil::Flags& f, Request& r) {
           "what to do about unknown fields (default {})", levels)
         .imply("strict");
   }
-  if (!is_verb("run expose")) f.add("selector", &r.selector, "LABELS", "label selector", 'l');
-  if (is_verb("expose")) f.add("selector", &r.selector, "LABELS", "pod selector of the Service");
-  f.add("all-namespaces", &r.all_namespaces, "", "act on all namespaces", 'A');
-  f.add("field-selector", &r.field_selector, "FIELDS", "field selector");
   if (is_verb("logs")) {
     f.add("follow", &r.follow, "", "stream new log lines", 'f');
     f.add("previous", &r.previous, "", "print the logs of the previous container instance", 'p');
@@ -91,37 +151,17 @@ void add_flags(cmdutil::Flags& f, Request& r) {
     f.add("tail", &r.tail, "N", "print only the last N lines");
     f.add("since", &r.since, "DURATION", "print only lines newer than this duration, such as 5m",
           api::parse_go_duration);
-  } else if (!is_verb("exec attach cp top explain port-forward events auth config version proxy")) {
-    f.add("filename", &r.files, "FILE", "manifest file or directory; - for standard input", 'f');
+  } else if (!is_verb("exec attach cp top explain port-forward events auth config version proxy "
+                      "cordon uncordon drain taint run")) {
+    f.add("filename", &r.files, "FILE", "manifest file, directory or URL; - for standard input",
+          'f');
     f.add("recursive", &r.recursive, "", "read the directories given with -f recursively", 'R');
     f.add("kustomize", &r.kustomization, "DIRECTORY", "not supported; use the real kubectl", 'k');
   }
-  if (is_verb("logs exec attach cp set debug"))
+  if (is_verb("logs exec attach cp debug"))
     f.add("container", &r.container, "NAME", "container name", 'c');
-  const cmdutil::Choice<DryRun> dry_runs{
-      {"none", DryRun::none}, {"client", DryRun::client}, {"server", DryRun::server}};
-  f.add("dry-run", &r.dry_run, "none|client|server",
-        "show the result without persisting it (default {})", dry_runs)
-      .imply("client");
-  if (!is_verb("drain"))
-    f.add("force", &r.force, "", "delete immediately, without graceful termination");
-  f.add("grace-period", &r.grace_period, "SECONDS",
-        "termination grace period in seconds (default: the object's own)");
-  f.add("all", &r.all, "", "select all objects of the resource type");
-  f.add("ignore-not-found", &r.ignore_not_found, "", "do not fail if an object does not exist");
-  f.add("no-headers", &r.no_headers, "", "omit the header line");
-  f.add("show-labels", &r.show_labels, "", "show labels as the last column");
-  // `rollout status` watches by default; get and events only with --watch.
-  f.add("watch", is_verb("rollout") ? &r.wait : &r.watch, "", "watch for changes", 'w');
-  if (!is_verb("rollout"))
-    f.add("wait", &r.wait, "", "wait until deletion completes (default true)");
-  if (is_verb("scale create")) f.add("replicas", &r.replicas, "N", "number of replicas");
-  if (is_verb("wait")) r.timeout = 30s;
-  f.add("timeout", &r.timeout, "DURATION", "maximum time to wait, such as 30s",
-        api::parse_go_duration);
-  if (is_verb("rollout"))
-    f.add("to-revision", &r.to_revision, "N",
-          "revision for rollout undo (default: the previous one)");
+  add_selection_flags(f, r);
+  add_write_flags(f, r);
 }
 
 std::string completion_script(const std::string& shell) {

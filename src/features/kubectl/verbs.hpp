@@ -6,13 +6,14 @@
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
+#include "targets.hpp"
 
 namespace skiff::kubectl {
 
 // Runs one command. Output and errors are as kubectl prints them.
 Result<int> kubectl_main(cmdutil::CommandLine& line);
 
-inline constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+inline constexpr const char* kChangeCause = "kubernetes.io/change-cause";
 
 struct VerbEntry {
   const char* name;
@@ -33,8 +34,8 @@ Task<Result<int>> run_create(Session* session);
 Task<Result<int>> run_run(Session* session);
 Task<Result<int>> run_expose(Session* session);
 Task<Result<int>> run_autoscale(Session* session);
-Task<Result<int>> run_label(Session* session);
-Task<Result<int>> run_annotate(Session* session);
+Task<Result<int>> run_label_or_annotate(Session* session);
+Task<Result<int>> run_certificate(Session* session);
 Task<Result<int>> run_taint(Session* session);
 Task<Result<int>> run_set(Session* session);
 Task<Result<int>> run_patch(Session* session);
@@ -45,8 +46,7 @@ Task<Result<int>> run_wait(Session* session);
 Task<Result<int>> run_events(Session* session);
 Task<Result<int>> run_top(Session* session);
 Task<Result<int>> run_explain(Session* session);
-Task<Result<int>> run_cordon(Session* session);
-Task<Result<int>> run_uncordon(Session* session);
+Task<Result<int>> run_cordon_or_uncordon(Session* session);
 Task<Result<int>> run_drain(Session* session);
 Task<Result<int>> run_api_resources(Session* session);
 Task<Result<int>> run_api_versions(Session* session);
@@ -68,6 +68,8 @@ Result<cmdutil::ClusterTarget> select_cluster(const Request& request);
 
 // Registers the flags of request.verb that are not in Options, with kubectl's names and defaults.
 void add_flags(cmdutil::Flags& flags, Request& request);
+// After parsing: refuses the flags of the verb's other subcommands.
+Result<void> check_subcommand_flags(const cmdutil::Flags& flags, const Request& request);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.
 std::string completion_script(const std::string& shell);
@@ -79,12 +81,5 @@ Task<Result<int>> run_complete(Session* session);
 Task<Result<int>> watch_changes(Session* s, client::Ref ref, client::ListOptions options,
                                 const char* accept,
                                 std::function<void(const api::Value&)> on_event);
-
-// The nodes that the arguments or the selectors name.
-Task<Result<std::vector<Target>>> find_nodes(Session* s);
-
-// Waits until the object is gone, or one with another UID has taken its name.
-Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
-                                     TimePoint deadline);
 
 }  // namespace skiff::kubectl

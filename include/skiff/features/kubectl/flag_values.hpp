@@ -33,8 +33,9 @@ struct RoutingRule {
 struct WaitCondition {
   enum class Type : std::uint8_t { deleted, created, condition, path };
   Type type = Type::condition;
-  std::string name;                  // of the condition, or the path
+  std::string name;                  // of the condition
   std::optional<std::string> value;  // empty: the path only has to exist
+  api::JsonPath path = {};
   static Result<WaitCondition> parse(std::string_view text);
 };
 

@@ -79,18 +79,20 @@ struct Options : private VerbFlags {
       toggle("get", "output-watch-events", "with --watch, show the type of each event");
   const Text& subresource =
       text("get patch auth", "subresource", "NAME", "subresource to use, such as status or scale");
-  const bool& show_managed_fields = toggle("get apply create edit", "show-managed-fields",
-                                           "include managedFields in JSON and YAML output");
+  const bool& show_managed_fields = toggle(
+      "get apply create edit annotate autoscale expose label patch replace rollout run scale set "
+      "taint wait",
+      "show-managed-fields", "include managedFields in JSON and YAML output");
   const bool& server_side = toggle("apply diff", "server-side", "use server-side apply");
   const bool& force_conflicts = toggle("apply diff", "force-conflicts",
                                        "with --server-side, take ownership of conflicting fields");
   const Text& field_manager = text(
-      "apply create label annotate patch replace scale set edit expose run autoscale diff taint",
+      "apply create label annotate patch replace rollout set edit expose run autoscale diff taint",
       "field-manager", "NAME", "manager name to record in managedFields");
   const bool& now = toggle("delete", "now", "use a grace period of one second");
   const Text& cascade =
-      flag<Text>("delete", "cascade", "Background", "background|foreground|orphan",
-                 "how to delete dependent objects (default {})",
+      flag<Text>("apply delete replace run", "cascade", "Background",
+                 "background|foreground|orphan", "how to delete dependent objects (default {})",
                  cmdutil::Choice<std::string>{{"background", "Background"},
                                               {"foreground", "Foreground"},
                                               {"orphan", "Orphan"},
@@ -100,16 +102,27 @@ struct Options : private VerbFlags {
       toggle("label annotate taint", "overwrite", "allow existing values to be replaced");
   const bool& list =
       toggle("label annotate set", "list", "print the current values without changing them");
-  const List& image = items("create run set", "image", "IMAGE", "container image");
+  const List& image = items("create", "image", "IMAGE", "container image");
+  const Text& run_image = text("run", "image", "IMAGE", "container image");
+  const bool& expose = toggle("run", "expose", "also create a Service for --port");
+  const std::optional<bool>& attach_after_run = flag<std::optional<bool>>(
+      "run", "attach", {}, "", "wait for the pod and attach to it; implied by -i");
+  const Duration& pod_running_timeout =
+      flag<Duration>("run", "pod-running-timeout", 1min, "DURATION",
+                     "maximum time to wait for the pod (default 1m)", api::parse_go_duration);
+  const Text& container_pattern =
+      flag<Text>("set", "containers", "*", "PATTERN", "containers to change (default {})", 'c');
+  const api::Value& service_selector =
+      document("expose", "selector", "LABELS", "pod selector of the Service", parse_key_values);
   const std::int64_t& port =
       flag<std::int64_t>("create run expose", "port", 0, "PORT", "port to expose",
                          cmdutil::Between<std::int64_t>{0, 65535});
   const std::vector<KeyValue>& from_literal = repeated<KeyValue>(
       "create", "from-literal", "KEY=VALUE", "key and value to add to a ConfigMap or Secret");
   const List& from_file =
-      repeated("create", "from-file", "[KEY=]FILE", "file to add to a ConfigMap or Secret");
-  const List& from_env_file = repeated("create", "from-env-file", "FILE",
-                                       "file of KEY=VALUE lines to add to a ConfigMap or Secret");
+      items("create", "from-file", "[KEY=]FILE", "file to add to a ConfigMap or Secret");
+  const List& from_env_file = items("create", "from-env-file", "FILE",
+                                    "file of KEY=VALUE lines to add to a ConfigMap or Secret");
   const Text& type = text("create expose", "type", "TYPE", "type of a Secret or Service");
   const api::PatchType& patch_type =
       flag("patch", "type", api::PatchType::strategic, "strategic|json|merge",
@@ -148,18 +161,17 @@ struct Options : private VerbFlags {
   const List& verb = items("create", "verb", "VERB,...", "verbs that a Role or ClusterRole allows");
   const List& resource =
       items("create", "resource", "TYPE,...", "resources that a Role or ClusterRole applies to");
-  const List& resource_name = items("create", "resource-name", "NAME,...",
-                                    "object names that a Role or ClusterRole is limited to");
+  const List& resource_name = repeated("create", "resource-name", "NAME",
+                                       "object names that a Role or ClusterRole is limited to");
   const List& non_resource_url = items("create", "non-resource-url", "PATH,...",
                                        "non-resource URLs that a ClusterRole allows");
   const Text& role = text("create", "role", "NAME", "Role that a RoleBinding grants");
   const Text& clusterrole = text("create", "clusterrole", "NAME",
                                  "ClusterRole that a RoleBinding or ClusterRoleBinding grants");
-  const List& user = items("create", "user", "NAME", "user to bind to the role");
-  const List& group = items("create", "group", "NAME", "group to bind to the role");
-  const std::vector<api::NamespacedName>& serviceaccount =
-      items<api::NamespacedName>("create set", "serviceaccount", "NS:NAME",
-                                 "ServiceAccount to bind to the role", parse_account);
+  const List& user = repeated("create", "user", "NAME", "user to bind to the role");
+  const List& group = repeated("create", "group", "NAME", "group to bind to the role");
+  const std::vector<api::NamespacedName>& serviceaccount = items<api::NamespacedName>(
+      "create", "serviceaccount", "NS:NAME", "ServiceAccount to bind to the role", parse_account);
   const api::Value& hard =
       flag<api::Value>("create", "hard", api::Value::object(), "NAME=AMOUNT,...",
                        "hard limits of a ResourceQuota", parse_key_values);
@@ -220,7 +232,8 @@ struct Options : private VerbFlags {
       flag<api::Value>("set", "requests", api::Value::object(), "cpu=N,...",
                        "resource requests, for set resources", parse_key_values);
   const std::int64_t& current_replicas = flag<std::int64_t>(
-      "scale", "current-replicas", -1, "N", "scale only if the current number of replicas is N");
+      "scale", "current-replicas", -1, "N", "scale only if the current number of replicas is N",
+      cmdutil::AtLeast<std::int64_t>{-1});
   const api::Value& patch =
       document("patch", "patch", "DOCUMENT", "patch to apply", parse_yaml_flag, 'p');
   const Text& patch_file = text("patch", "patch-file", "FILE", "file with the patch to apply");
@@ -290,8 +303,8 @@ struct Options : private VerbFlags {
                                         "HTTP methods to reject (default: none)");
   const bool& disable_filter =
       toggle("proxy", "disable-filter", "accept all requests, including those of web pages");
-  const std::optional<WaitCondition>& condition = flag<std::optional<WaitCondition>>(
-      "wait", "for", {}, "WHAT", "state to wait for (condition=NAME, delete, ...)");
+  const std::vector<WaitCondition>& conditions = repeated<WaitCondition>(
+      "wait", "for", "WHAT", "state to wait for (condition=NAME, delete, ...)");
   const Text& subject = text("events", "for", "TYPE/NAME", "object whose events to show");
   const List& types = items("events", "types", "TYPE,...", "event types to show: Normal, Warning",
                             cmdutil::Choice<Text>{{"Normal", "Normal"},
@@ -320,8 +333,8 @@ struct Options : private VerbFlags {
   const bool& raw_config = toggle("config", "raw", "with view, include private keys and tokens");
   const bool& minify =
       toggle("config", "minify", "with view, show only what the current context uses");
-  const bool& save_config =
-      toggle("create replace run expose", "save-config", "record the object for a later apply");
+  const bool& save_config = toggle("autoscale create replace run expose", "save-config",
+                                   "record the object for a later apply");
   const api::Value& overrides = flag<api::Value>(
       "run", "overrides", {}, "JSON", "merge patch for the generated pod", parse_json_flag);
   const std::vector<KeyValue>& annotations =
@@ -332,7 +345,8 @@ struct Options : private VerbFlags {
   const std::int64_t& limit_bytes =
       flag<std::int64_t>("logs", "limit-bytes", 0, "N", "print at most N bytes");
   const std::int64_t& revision = flag<std::int64_t>(
-      "rollout", "revision", 0, "N", "with history, show this revision's pod template");
+      "rollout", "revision", 0, "N", "revision to show with history, or to expect with status",
+      cmdutil::AtLeast<std::int64_t>{0});
   const List& verbs =
       items("api-resources", "verbs", "VERB,...", "list only resources with all these verbs");
   const Text& as = text("auth", "as", "USER", "user to impersonate");

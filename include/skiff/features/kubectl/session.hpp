@@ -5,6 +5,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -45,7 +46,7 @@ struct Request {
   Duration timeout{};
   DryRun dry_run = DryRun::none;
   std::string field_validation;  // the query parameter; "": the server's default
-  std::int64_t replicas = -1;
+  std::optional<std::int64_t> replicas;
   std::int64_t to_revision = 0;
   bool follow = false;
   bool previous = false;
@@ -59,8 +60,8 @@ struct Request {
 // A resource or object named on the command line.
 struct NamedResource {
   const api::Resource* resource = nullptr;
-  std::string name;     // "" for all of them
-  std::string ns = "";  // of an object from a file; "" for the session's
+  std::optional<std::string> name;  // never empty; absent for the type as a whole
+  std::string ns = "";              // of an object from a file; "" for the session's
 };
 
 struct StringPool;
@@ -73,7 +74,8 @@ class Session {
   client::HttpClient client;
   Request request;
   std::string ns;
-  bool failed = false;  // set by report_error()
+  bool failed = false;          // set by report_error()
+  bool printed_result = false;  // further YAML documents need a separator
   // The server's resources that are not built in, and the strings that they point to. Both are set
   // once, by discover_resources().
   std::vector<api::Resource> discovered_resources;
@@ -81,12 +83,19 @@ class Session {
 
   // Prints an error after which the command continues, and makes its exit code nonzero.
   void report_error(const Error& error);
+  // Reports the error of `result`, if any. Returns whether it has none.
+  bool check(const ResultBase& result);
+  // Prints a warning, unless it has been printed before.
+  void warn(const std::string& text);
   client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
   client::Ref ref_of(const NamedResource& named) const;
   // GETs and parses a document.
   Task<Result<api::Value>> get(std::string path, std::string accept = "application/json");
   // When --timeout from now is over; never, unless it is positive.
   TimePoint deadline() const;
+
+ private:
+  std::set<std::string> warnings_;
 };
 
 // The `kind` of the error's details is the type as it was given.
@@ -103,59 +112,12 @@ Task<Result<std::vector<NamedResource>>> find_name(Session* session, std::string
 
 // `deployment.apps/web`, as in kubectl's messages.
 std::string display_name(const api::Resource& resource, std::string_view name);
-// Documents of files, directories, or standard input ("-").
-Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
-                                               bool recursive);
-// The documents of -f. Those of kinds that the server lacks are reported and left out, as are those
-// without a name unless the verb is create.
-Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
-// The objects that -f or the positional arguments name.
-Task<Result<std::vector<NamedResource>>> find_requested(Session* session);
+// Refuses a name with which a URL would refer to something else, such as "" or "..".
+Result<void> check_object_name(std::string_view name);
 const api::Resource* resource_of(const Session& session, const api::Value& object);
-// Returns a reference to `object` in its own namespace, or else in the session's.
-client::Ref ref_for(const Session& session, const api::Resource& resource,
-                    const api::Value& object);
 
 // Runs API discovery, unless it has already succeeded in this session.
 Task<Result<void>> discover_resources(Session* session);
-
-// An object that a command acts on.
-struct Target {
-  const api::Resource* resource = nullptr;
-  client::Ref ref;
-  client::ObjectPtr object;
-};
-// Like find_targets(), but those that have a name are not read, and have no `object`.
-Task<Result<std::vector<Target>>> name_targets(Session* session,
-                                               std::vector<std::string> arguments);
-// The objects that `arguments`, files, --all and the selectors name, as they are now.
-Task<Result<std::vector<Target>>> find_targets(Session* session,
-                                               std::vector<std::string> arguments);
-// Patches, honoring --dry-run, and prints the result: "pod/x labeled", or the object with -o.
-Task<Result<void>> patch_and_print(Session* session, Target target, api::PatchType type,
-                                   api::Value patch, std::string operation);
-// Sends `body` to `ref`, honoring --validate, and prints the server's warnings. Returns the stored
-// object. Unlike the client's own calls, this can ask the server to reject unknown fields.
-Task<Result<api::Value>> write_object(Session* session, http::Method method, client::Ref ref,
-                                      api::Value body, client::WriteOptions options,
-                                      const char* media_type = "application/json");
-// Adds the last-applied-configuration annotation, which the next apply compares with.
-api::Value with_last_applied(const Session& session, api::Value object);
-// Creates, honoring --dry-run, and prints the result.
-Task<Result<void>> create_and_print(Session* session, api::Value object, std::string operation);
-// The result of applying one document: created, configured, unchanged or serverside-applied.
-struct Applied {
-  std::string operation;
-  api::Value object;
-};
-Task<Result<Applied>> apply_one(Session* session, api::Value object);
-// Prints "pod/x OPERATION", or the object with -o.
-void print_result(Session& session, const api::Resource& resource, const api::Value& object,
-                  const std::string& operation);
-// Without --field-manager, the manager is `manager`, or else "kubectl-VERB".
-client::WriteOptions write_options(const Session& session, std::string manager = "");
-// " (dry run)", " (server dry run)" or "".
-const char* dry_run_suffix(const Request& request);
 
 using Verb = Task<Result<int>> (*)(Session*);
 // Runs `verb` against the cluster that `request` selects. Prints errors and returns the exit code.

@@ -1,195 +1,139 @@
-// kubectl patch, replace, edit and diff.
-#include <sys/wait.h>
+// kubectl edit. The file is deleted only once nothing in it remains to be saved.
 #include <unistd.h>
 
-#include <cstdlib>
-#include <filesystem>
-#include <fstream>
-
+#include "manifests.hpp"
 #include "output.hpp"
-#include "skiff/api/editors/core.hpp"
-#include "skiff/api/patch.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
+#include "user_programs.hpp"
 #include "verbs.hpp"
+#include "write.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
-namespace fs = std::filesystem;
 using api::Value;
+using api::metav1::PartialObjectMetadata;
 
-// A temporary directory that is removed when the command ends.
-class TempDirectory {
+std::string edit_header(const std::vector<std::string>& problems) {
+  std::string out =
+      "# Save and quit to apply your changes, or empty the file to cancel. If they are invalid,\n"
+      "# the file opens again with the reasons here.\n#\n";
+  for (const std::string& problem : problems) {
+    for (const std::string_view line : split(problem, '\n')) out += fmt::format("# {}\n", line);
+  }
+  return out;
+}
+
+// Further down, a line that starts with '#' may be part of a value.
+std::string without_header(std::string_view text) {
+  while (text.starts_with('#')) next_token(text, '\n');
+  return std::string(text);
+}
+
+class EditSession {
  public:
-  explicit TempDirectory(const std::string& name) {
-    std::error_code ec;
-    path_ = fs::temp_directory_path(ec).string() + "/" + name + "-XXXXXX";
-    if (::mkdtemp(path_.data()) == nullptr) path_.clear();
-  }
-  ~TempDirectory() {
-    std::error_code ec;
-    if (!path_.empty()) fs::remove_all(path_, ec);
-  }
-  TempDirectory(const TempDirectory&) = delete;
-  TempDirectory& operator=(const TempDirectory&) = delete;
-  const std::string& path() const { return path_; }
+  EditSession(Session* session, std::string file) : session_(session), file_(std::move(file)) {}
 
- private:
-  std::string path_;
-};
-
-int run_shell(const std::string& command) {
-  const int status = std::system(command.c_str());  // NOLINT: the user's own editor
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
-}
-
-std::string variable_or(const char* name, std::string fallback) {
-  const std::string value = cmdutil::getenv_or_empty(name);
-  return value.empty() ? fallback : value;
-}
-
-std::string file_name(const api::Resource& r, const Value& object) {
-  const api::ObjectView view(object);
-  return fmt::format("{}{}{}.{}.{}.{}", r.group, r.group.empty() ? "" : ".", r.version, r.kind,
-                     view.ns(), view.name());
-}
-
-Task<Result<void>> edit_one(Session* s, Target target) {
-  const std::string before = render("yaml", target.object->root()).value();
-  const TempDirectory directory("kubectl-edit");
-  if (directory.path().empty()) co_return bad_request("failed to create a temporary directory");
-  const std::string file = directory.path() + "/" + target.ref.name + ".yaml";
-  std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
-                         "ignored,\n# and an empty file will abort the edit.\n#\n"
-                      << before;
-  const std::string editor = variable_or("KUBE_EDITOR", variable_or("EDITOR", "vi"));
-  if (run_shell(editor + " " + cmdutil::shell_word(file)) != 0)
-    co_return bad_request("the editor failed: " + editor);
-  SKIFF_CO_TRY(const std::string text, files::read(file));
-  SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
-  SKIFF_CO_TRY(const Value edited, api::parse_yaml(text));
-  if (edited.is_null() || edited == old) {
-    print_out("Edit cancelled, no changes made.\n");
-    co_return Result<void>();
-  }
-  Value patch = api::create_merge_patch(old, edited);
-  co_return co_await patch_and_print(s, target, api::PatchType::merge, std::move(patch), "edited");
-}
-
-// Replaces the values of a Secret, so that a diff shows only which of them change.
-void mask_secret(Value& before, Value& after) {
-  using api::corev1::Secret;
-  const Value old_data = Secret(before).data().json();
-  const Value new_data = Secret(after).data().json();
-  for (Value* object : {&before, &after}) {
-    if (object->is_null()) continue;
-    const auto secret = api::edit<Secret>(*object);
-    // This annotation contains the data too.
-    if (secret.view().annotations().contains(kLastApplied))
-      secret.metadata().annotations().set(kLastApplied, "***");
-    const bool is_before = object == &before;
-    for (const auto& [key, value] : (is_before ? old_data : new_data).members()) {
-      const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];
-      secret.data().set(key, !changes ? "***" : is_before ? "*** (before)" : "*** (after)");
+  // `text` is the content of the file.
+  Task<Result<void>> run(std::string text) {
+    SKIFF_CO_TRY(originals_, parse_manifests(text));
+    for (bool reopened = false;; reopened = true) {
+      SKIFF_CO_TRY(const std::string edited, run_editor(text));
+      if (reopened && edited == text)
+        co_return bad_request("Edit cancelled, the changes are still invalid.");
+      text = edited;
+      problems_.clear();
+      const auto documents = parse_manifests(text);
+      if (!documents) {
+        add_problem(documents.error());
+        continue;
+      }
+      if (documents->empty()) co_return bad_request("Edit cancelled, the file is empty.");
+      if (*documents == originals_) {
+        print_err("Edit cancelled, no changes made.\n");
+        co_return Result<void>();
+      }
+      for (const Value& document : *documents) session_->check(co_await save(document));
+      if (problems_.empty() || session_->failed) co_return Result<void>();
     }
   }
-}
+
+ private:
+  Result<std::string> run_editor(const std::string& text) const {
+    const std::string header = file_.ends_with(".json") ? "" : edit_header(problems_);
+    SKIFF_CHECK(files::write_private(file_, header + text));
+    const std::string editor = variable_or("KUBE_EDITOR", variable_or("EDITOR", "vi"));
+    if (run_shell(editor + " " + cmdutil::shell_word(file_)) != 0) {
+      return bad_request("the editor failed: " + editor);
+    }
+    SKIFF_TRY(const std::string edited, files::read(file_, kMaxManifestBytes));
+    return without_header(edited);
+  }
+
+  void add_problem(const Error& error) {
+    print_err("{}\n", problems_.emplace_back(error_line(error)));
+  }
+
+  // What the user can correct in the editor becomes a problem instead of an error.
+  Task<Result<void>> save(Value edited) {
+    const PartialObjectMetadata view(edited);
+    const auto original = std::ranges::find_if(originals_, [&](const Value& candidate) {
+      const PartialObjectMetadata other(candidate);
+      return other.uid() == view.uid() && other.name() == view.name() && other.ns() == view.ns() &&
+             other.kind() == view.kind() && other.api_version() == view.api_version();
+    });
+    if (original == originals_.end() || resource_of(*session_, edited) == nullptr) {
+      co_return bad_request("apiVersion, kind, name, namespace and uid cannot be edited");
+    }
+    if (*original == edited) {
+      print_result(*session_, edited, "skipped");
+      co_return Result<void>();
+    }
+    const Target target = target_of(*session_, edited);
+    SKIFF_CO_TRY(const WriteRequest patch, patch_between(*target.resource, *original, edited));
+    const Result<void> saved = co_await write_and_print(session_, target, patch, "edited");
+    if (saved) *original = edited;
+    if (saved || saved.error().code != Code::invalid) co_return saved;
+    add_problem(saved.error());
+    co_return Result<void>();
+  }
+
+  Session* session_;
+  std::string file_;
+  std::vector<Value> originals_;  // as shown or last saved
+  std::vector<std::string> problems_;
+};
 
 }  // namespace
 
-Task<Result<int>> run_patch(Session* s) {
-  Value patch = s->request.options.patch;
-  const std::string& file = s->request.options.patch_file;
-  if (!file.empty()) {
-    SKIFF_CO_TRY(const std::string text, files::read(file));
-    SKIFF_CO_TRY(patch, api::parse_yaml(text));
-  }
-  if (patch.is_null())
-    co_return bad_request(
-        "must specify --patch or --patch-file containing the contents of the patch");
-  api::PatchType type = s->request.options.patch_type;
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
-  for (Target t : targets) {
-    const std::string& subresource = s->request.options.subresource;
-    if (!subresource.empty()) t.ref.subresource = subresource;
-    if (t.resource->type == nullptr && type == api::PatchType::strategic)
-      type = api::PatchType::merge;
-    SKIFF_CO_CHECK(co_await patch_and_print(s, t, type, patch, "patched"));
-  }
-  co_return 0;
-}
-
-Task<Result<int>> run_replace(Session* s) {
-  if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
-  SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
-  for (const Value& object : objects) {
-    const api::Resource& r = *resource_of(*s, object);
-    const client::Ref ref = ref_for(*s, r, object);
-    if (s->request.force && s->request.dry_run != DryRun::none) {
-      co_return bad_request("--dry-run can not be used when --force is set");
-    }
-    if (s->request.force) {
-      const Duration timeout = s->request.timeout == 0s ? 5min : s->request.timeout;
-      const auto deleted = co_await s->client.remove(ref, {.grace_period_seconds = 0});
-      if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
-      if (deleted) {
-        SKIFF_CO_CHECK(
-            co_await wait_for_deletion(s, ref, (*deleted)->uid(), s->env.clock->now() + timeout));
-      }
-      SKIFF_CO_CHECK(co_await create_and_print(s, object, "replaced"));
-      continue;
-    }
-    Value replacement = object;
-    if (s->request.options.save_config) replacement = with_last_applied(*s, std::move(replacement));
-    if (s->request.dry_run != DryRun::client) {
-      // Some kinds require a resourceVersion. An empty one in the manifest is sent as it is.
-      if (!replacement["metadata"].has("resourceVersion")) {
-        SKIFF_CO_TRY(const auto live, co_await s->client.get(ref));
-        api::edit<api::metav1::PartialObjectMetadata>(replacement)
-            .metadata()
-            .set_resource_version(live->resource_version());
-      }
-      const client::WriteOptions options = write_options(*s);
-      SKIFF_CO_TRY(replacement, co_await write_object(s, http::Method::put, ref,
-                                                      std::move(replacement), options));
-    }
-    print_result(*s, r, replacement, "replaced");
-  }
-  co_return 0;
-}
-
 Task<Result<int>> run_edit(Session* s) {
+  const std::string format = s->request.output == "json" ? "json" : "yaml";
+  s->request.all = true;  // a type without a name
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
-  for (const Target& t : targets) SKIFF_CO_CHECK(co_await edit_one(s, t));
-  co_return 0;
-}
-
-Task<Result<int>> run_diff(Session* s) {
-  if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
-  SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
-  const TempDirectory live("LIVE");
-  const TempDirectory merged("MERGED");
-  if (live.path().empty() || merged.path().empty())
-    co_return bad_request("failed to create a temporary directory");
-  s->request.dry_run = DryRun::server;
-  for (Value& object : objects) {
-    const api::Resource& r = *resource_of(*s, object);
-    const auto current = co_await s->client.get(ref_for(*s, r, object));
-    if (!current && current.error().code != Code::not_found) co_return current.error();
-    SKIFF_CO_TRY(Applied applied, co_await apply_one(s, std::move(object)));
-    const std::string name = "/" + file_name(r, applied.object);
-    Value before = current ? (*current)->root() : Value();
-    if (r.is("", "secrets") && !s->request.options.show_secrets)
-      mask_secret(before, applied.object);
-    if (current) std::ofstream(live.path() + name) << render("yaml", before).value();
-    std::ofstream(merged.path() + name) << render("yaml", applied.object).value();
+  if (s->failed) co_return 1;
+  if (targets.empty()) co_return bad_request("there are no objects to edit");
+  api::Document<api::metav1::PartialObjectMetadataList> list;
+  const auto items = list.edit().set_api_version("v1").set_kind("List").items();
+  for (const Target& target : targets) items.add(PartialObjectMetadata(target.object->root()));
+  SKIFF_CO_TRY(const std::string text,
+               render(format, targets.size() == 1 ? targets[0].object->root() : list.json()));
+  std::string file = variable_or("TMPDIR", "/tmp") + "/kubectl-edit-XXXXXX." + format;
+  if (UniqueFd(::mkstemps(file.data(), static_cast<int>(format.size()) + 1)).get() < 0) {
+    co_return bad_request(errno_error(errno, "failed to create " + file).message);
   }
-  const std::string program = variable_or("KUBECTL_EXTERNAL_DIFF", "diff -u -N");
-  co_return run_shell(program + " " + cmdutil::shell_word(live.path()) + " " +
-                      cmdutil::shell_word(merged.path()));
+  EditSession edit(s, file);
+  s->check(co_await edit.run(text));
+  const auto left = files::read(file, kMaxManifestBytes);
+  if (!s->failed || (left && (left->empty() || without_header(*left) == text))) {
+    ::unlink(file.c_str());
+  } else {
+    print_err("Your changes are kept in \"{}\"\n", file);
+  }
+  co_return 0;
 }
 
 }  // namespace skiff::kubectl

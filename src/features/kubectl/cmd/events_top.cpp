@@ -222,7 +222,7 @@ Task<Result<int>> run_events(Session* s) {
       co_return bad_request("--for must be in resource/name form");
     SKIFF_CO_TRY(const auto names, co_await find_name(s, involved_object));
     options.field_selector = "involvedObject.kind=" + std::string(names[0].resource->kind) +
-                             ",involvedObject.name=" + names[0].name;
+                             ",involvedObject.name=" + names[0].name.value();
   }
   const client::Ref ref = client::resources::kEvents.in(s->request.all_namespaces ? "" : s->ns);
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, options));

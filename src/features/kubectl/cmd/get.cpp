@@ -120,7 +120,7 @@ Result<void> sort_by(const std::optional<api::JsonPath>& path, std::vector<Value
 Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   std::string path = client::path_of(s->ref_of(named));
   const std::string& subresource = s->request.options.subresource;
-  if (!subresource.empty() && !named.name.empty()) path += "/" + subresource;
+  if (!subresource.empty() && named.name) path += "/" + subresource;
   SKIFF_CO_TRY(Value all, co_await s->get(path + query_of(s->request, ""), accept));
   const char* const list = Table(all).kind() == "Table" ? "rows" : "items";
   for (std::string next = Table(all).metadata().continue_(); !next.empty();) {
@@ -143,7 +143,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       s->report_error(document.error());
       continue;
     }
-    if (!n.name.empty()) {
+    if (n.name) {
       items.push_back(std::move(*document));
       continue;
     }
@@ -155,7 +155,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
     }
   }
   SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, items, false));
-  const bool single_object = names.size() == 1 && !names[0].name.empty();
+  const bool single_object = names.size() == 1 && names[0].name;
   if (s->request.ignore_not_found && items.empty()) co_return 0;
   Value output;
   if (single_object) {
@@ -285,7 +285,7 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   if (r.options.sort_by) print_err("warning: --sort-by does not apply to watch events\n");
   WatchOutput out;
   std::string revision;
-  if (!named.name.empty()) {
+  if (named.name) {
     // The object's own revision may be too old to watch from.
     const Result<Value> current = co_await fetch(s, named, kAcceptTable);
     const bool absent = !current && current.error().code == Code::not_found;
@@ -302,8 +302,8 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
     out.widths = printed.widths;
   }
   client::ListOptions selection{r.selector, r.field_selector, revision};
-  if (!named.name.empty())
-    selection.field_selector = "metadata.name=" + std::exchange(named.name, "");
+  if (named.name)
+    selection.field_selector = "metadata.name=" + *std::exchange(named.name, std::nullopt);
   const auto on_event = [&](const Value& event) { print_event(s, *named.resource, event, &out); };
   co_return co_await watch_changes(s, s->ref_of(named), selection,
                                    prints_documents(r.output) ? "application/json" : kAcceptTable,
@@ -351,8 +351,6 @@ Task<Result<int>> run_get(Session* s) {
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
-  if (!s->request.options.subresource.empty() && names[0].name.empty())
-    co_return bad_request("--subresource needs the name of an object");
   if (s->request.watch || s->request.options.watch_only) {
     if (names.size() > 1) co_return bad_request("a watch needs a single resource type or object");
     co_return co_await print_and_watch(s, names.front());

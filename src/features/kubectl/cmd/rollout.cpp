@@ -1,12 +1,13 @@
-// kubectl scale and rollout.
+// kubectl rollout.
 
 #include "describe/description.hpp"
 #include "skiff/api/editors/apps.hpp"
-#include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
+#include "waiter.hpp"
+#include "write.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -17,7 +18,6 @@ using api::Value;
 using client::resources::kReplicaSets;
 
 constexpr const char* kRevision = "deployment.kubernetes.io/revision";
-constexpr const char* kChangeCause = "kubernetes.io/change-cause";
 
 // The status of a rollout in kubectl's wording, and whether it has finished.
 struct Progress {
@@ -96,7 +96,12 @@ Progress progress_of_stateful_set(appsv1::StatefulSet d) {
           true};
 }
 
-Result<Progress> progress_of(const api::Object& workload) {
+Result<Progress> progress_of(const api::Object& workload, std::int64_t revision) {
+  // A StatefulSet has this field in the same place.
+  if (appsv1::DaemonSet(workload.root()).spec().update_strategy().type() ==
+      appsv1::DaemonSetUpdateStrategyType::kOnDelete) {
+    return bad_request("rollout status needs the update strategy RollingUpdate");
+  }
   const auto unobserved = [](auto view) {
     return view.status().observed_generation() < view.generation();
   };
@@ -112,32 +117,33 @@ Result<Progress> progress_of(const api::Object& workload) {
     return unobserved(set) ? waiting("statefulset") : progress_of_stateful_set(set);
   }
   const appsv1::Deployment deployment(workload.root());
+  const std::string running = deployment.annotations()[kRevision];
+  if (revision > 0 && parse_integer(running) != revision) {
+    return bad_request(fmt::format("the current revision is {}, not {}", running, revision));
+  }
   if (unobserved(deployment)) return waiting("deployment");
   return progress_of_deployment(deployment);
 }
 
-Task<Result<int>> rollout_status(Session* s, NamedResource named) {
-  const client::Ref ref = s->ref_of(*named.resource, named.name);
-  const TimePoint deadline = s->deadline();
+Task<Result<void>> rollout_status(Session* s, Target target) {
   std::string last_message;
-  for (;;) {
-    SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(ref));
-    SKIFF_CO_TRY(const Progress progress, progress_of(*object));
-    if (progress.text != last_message) print_out("{}\n", progress.text);
-    last_message = progress.text;
-    if (progress.done) co_return 0;
-    if (s->env.clock->now() >= deadline)
-      co_return bad_request("timed out waiting for the condition");
-    if (!s->request.wait) co_return 0;
-    co_await s->env.clock->sleep_for(100ms);
-  }
+  const auto check = [&](const ObjectPtr& object) -> Result<bool> {
+    if (!object || object->uid() != target.object->uid())
+      return bad_request("object has been deleted");
+    SKIFF_TRY(const Progress progress, progress_of(*object, s->request.options.revision));
+    if (progress.text != std::exchange(last_message, progress.text))
+      print_out("{}\n", progress.text);
+    return progress.done || !s->request.wait;
+  };
+  SKIFF_CO_CHECK(co_await wait_until(s, target.ref, s->deadline(), check));
+  co_return Result<void>();
 }
 
 // The ReplicaSets of a Deployment, or the ControllerRevisions of another workload, by revision.
 using Revisions = std::map<std::int64_t, ObjectPtr>;
 
 Task<Result<Revisions>> revisions_of(Session* s, ObjectPtr workload) {
-  client::Ref ref = kReplicaSets.in(s->ns);
+  client::Ref ref = kReplicaSets.in(workload->ns());
   const bool is_deployment = workload->kind() == "Deployment";
   if (!is_deployment) ref.resource = "controllerrevisions";
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, {}));
@@ -168,84 +174,127 @@ Value template_to_restore(const api::Object& revision) {
   return out;
 }
 
-Task<Result<int>> rollout_history(Session* s, NamedResource named) {
-  SKIFF_CO_TRY(const ObjectPtr workload,
-               co_await s->client.get(s->ref_of(*named.resource, named.name)));
-  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, workload));
-  if (const std::int64_t requested = s->request.options.revision; requested != 0) {
-    if (!revisions.contains(requested))
-      co_return bad_request("unable to find the specified revision");
-    Description out;
-    describe_template(out, template_of(*revisions.at(requested)));
-    print_out("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), requested,
-              out.take());
-    co_return 0;
-  }
-  print_out("{} \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name));
-  for (const auto& [number, revision] : revisions) {
-    print_out("{:<9} {}\n", number, revision->annotations()[kChangeCause].as_string_or("<none>"));
-  }
-  print_out("\n");
-  co_return 0;
+std::string template_text(const api::Object& revision) {
+  Description out;
+  describe_template(out, template_of(revision));
+  return out.take();
 }
 
-Task<Result<int>> rollout_undo(Session* s, NamedResource named) {
-  const client::Ref ref = s->ref_of(*named.resource, named.name);
-  SKIFF_CO_TRY(const ObjectPtr workload, co_await s->client.get(ref));
-  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, workload));
-  const std::int64_t to_revision = s->request.to_revision;
-  const auto target = to_revision == 0 && revisions.size() >= 2 ? std::prev(revisions.end(), 2)
-                                                                : revisions.find(to_revision);
-  if (target == revisions.end()) {
-    co_return bad_request(
-        to_revision == 0
-            ? "no rollout history found for " + std::string(named.resource->singular) + " \"" +
-                  named.name + "\""
-            : fmt::format("unable to find specified revision {} in history", to_revision));
+Task<Result<void>> rollout_history(Session* s, Target target) {
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, target.object));
+  const std::string name = display_name(*target.resource, target.ref.name);
+  const std::int64_t requested = s->request.options.revision;
+  if (requested != 0 && !revisions.contains(requested)) {
+    co_return bad_request("unable to find the specified revision");
   }
-  Value operations = Value::array();
-  operations.push_back(Value::object({{"op", "replace"},
-                                      {"path", "/spec/template"},
-                                      {"value", template_to_restore(*target->second)}}));
-  if (s->request.dry_run != DryRun::client) {
-    const client::WriteOptions options = write_options(*s);
-    SKIFF_CO_CHECK(
-        co_await s->client.patch(ref, api::PatchType::json, std::move(operations), options));
-  }
-  print_result(*s, *named.resource, workload->root(), "rolled back");
-  co_return 0;
-}
-
-// restart, pause, resume: one merge patch each.
-Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string subcommand) {
-  const bool dry_run = s->request.dry_run != DryRun::none;
-  if (dry_run) co_return bad_request("rollout " + subcommand + " does not support --dry-run");
-  Value patch = Value::object();
-  if (subcommand == "restart") {
-    const auto metadata = api::edit<appsv1::Deployment>(patch).spec().template_().metadata();
-    metadata.annotations().set("kubectl.kubernetes.io/restartedAt",
-                               format_time(s->env.clock->wall()));
-  } else if (subcommand == "pause") {
-    api::edit<appsv1::Deployment>(patch).spec().set_paused(true);
+  if (!s->request.output.empty()) {
+    for (const auto& [number, revision] : revisions) {
+      if (requested == 0 || number == requested) print_result(*s, revision->root(), "");
+    }
+  } else if (requested != 0) {
+    print_out("{} with revision #{}\n{}\n", name, requested,
+              template_text(*revisions.at(requested)));
   } else {
-    // A merge patch removes a field by setting it to null, which an editor cannot do.
-    patch.member("spec").set("paused", Value());
+    print_out("{} \nREVISION  CHANGE-CAUSE\n", name);
+    for (const auto& [number, revision] : revisions) {
+      print_out("{:<9} {}\n", number, revision->annotations()[kChangeCause].as_string_or("<none>"));
+    }
+    print_out("\n");
   }
-  const client::Ref ref = s->ref_of(*named.resource, named.name);
-  SKIFF_CO_CHECK(co_await s->client.patch(ref, api::PatchType::merge, std::move(patch)));
-  const char* operation = subcommand == "restart" ? "restarted"
-                          : subcommand == "pause" ? "paused"
-                                                  : "resumed";
-  print_out("{} {}\n", display_name(*named.resource, named.name), operation);
-  co_return 0;
+  co_return Result<void>();
 }
 
-Task<Result<int>> run_rollout_subcommand(Session* s, NamedResource named,
-                                         const std::string& subcommand) {
-  if (subcommand == "status") return rollout_status(s, std::move(named));
-  if (subcommand == "history") return rollout_history(s, std::move(named));
-  if (subcommand == "undo") return rollout_undo(s, std::move(named));
-  return patch_rollout(s, std::move(named), subcommand);
+// Those of the ReplicaSet, except for the ones that kubectl and the controller maintain.
+Value annotations_to_restore(const api::Object& deployment, const api::Object& revision) {
+  Value out = revision.annotations().is_object() ? revision.annotations() : Value::object();
+  for (const char* key :
+       {kLastApplied, kRevision, "deployment.kubernetes.io/revision-history",
+        "deployment.kubernetes.io/desired-replicas", "deployment.kubernetes.io/max-replicas",
+        "deprecated.deployment.rollback.to"}) {
+    out.erase(key);
+    if (const Value* current = deployment.annotations().find(key)) out.set(key, *current);
+  }
+  return out;
+}
+
+WriteRequest rollback_patch(const api::Object& workload, const api::Object& revision) {
+  Value operations = Value::array();
+  const auto set = [&](const char* path, const Value& value) {
+    operations.push_back(Value::object({{"op", "add"}, {"path", path}, {"value", value}}));
+  };
+  set("/spec/template", template_to_restore(revision));
+  if (workload.kind() == "Deployment") {
+    set("/metadata/annotations", annotations_to_restore(workload, revision));
+  }
+  return patch_with(api::PatchType::json, std::move(operations));
+}
+
+Task<Result<void>> rollout_undo(Session* s, Target target) {
+  const appsv1::Deployment workload(target.object->root());
+  if (workload.annotations().contains(kLastApplied)) {
+    s->warn(
+        fmt::format("a rollback of {}/{} does not update {}, which the next apply compares with",
+                    target.ref.resource, target.ref.name, kLastApplied));
+  }
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, target.object));
+  const std::int64_t number = s->request.to_revision;
+  if (number == 0 && revisions.size() < 2) {
+    co_return bad_request(fmt::format("no rollout history found for {} \"{}\"",
+                                      target.resource->singular, target.ref.name));
+  }
+  const auto found = number == 0 ? std::prev(revisions.end(), 2) : revisions.find(number);
+  if (found == revisions.end()) {
+    co_return bad_request(fmt::format("unable to find specified revision {} in history", number));
+  }
+  const api::Object& revision = *found->second;
+  std::string operation = "rolled back";
+  if (s->request.dry_run == DryRun::client) {
+    operation = template_text(revision);
+  } else if (workload.spec().paused()) {
+    co_return bad_request("the deployment is paused; run rollout resume before rollout undo");
+  } else if (template_to_restore(revision) == workload.spec().template_().json()) {
+    operation =
+        fmt::format("skipped rollback (current template already matches revision {})", number);
+  } else {
+    SKIFF_CO_CHECK(co_await send_write(s, target, rollback_patch(*target.object, revision)));
+  }
+  print_result(*s, workload.json(), operation);
+  co_return Result<void>();
+}
+
+// restart, pause and resume.
+Task<Result<void>> patch_rollout(Session* s, Target target, std::string subcommand) {
+  const std::string name = display_name(*target.resource, target.ref.name);
+  Value next = target.object->root();
+  const auto spec = api::edit<appsv1::Deployment>(next).spec();
+  if (const bool paused = spec.view().paused(); paused != (subcommand == "resume")) {
+    co_return bad_request(
+        fmt::format("failed to {} {}: it is {}paused", subcommand, name, paused ? "" : "not "));
+  }
+  std::string operation = subcommand + "d";
+  if (subcommand == "restart") {
+    operation = "restarted";
+    spec.template_().metadata().annotations().set("kubectl.kubernetes.io/restartedAt",
+                                                  format_time(s->env.clock->wall()));
+  } else {
+    spec.set_paused(api::omit_empty(subcommand == "pause"));
+  }
+  SKIFF_CO_TRY(const auto patch, patch_between(*target.resource, target.object->root(), next));
+  if (patch.object.empty())
+    co_return bad_request(name + " was already restarted in this second; try again");
+  co_return co_await write_and_print(s, target, patch, operation);
+}
+
+Task<Result<void>> run_rollout_subcommand(Session* s, Target target, std::string subcommand) {
+  const api::Resource& r = *target.resource;
+  const bool is_set = r.is("apps", "daemonsets") || r.is("apps", "statefulsets");
+  if (!r.is("apps", "deployments") && (!is_set || lists_verb("pause resume", subcommand))) {
+    co_return bad_request(fmt::format("{} do not support rollout {}", r.plural, subcommand));
+  }
+  if (subcommand == "status") co_return co_await rollout_status(s, target);
+  if (subcommand == "history") co_return co_await rollout_history(s, target);
+  if (subcommand == "undo") co_return co_await rollout_undo(s, target);
+  co_return co_await patch_rollout(s, target, subcommand);
 }
 
 }  // namespace
@@ -261,45 +310,8 @@ Task<Result<int>> run_rollout(Session* s) {
     co_return bad_request("required resource not specified");
   s->request.all = true;  // a type without a name
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(arguments)));
-  if (targets.empty()) print_err("No resources found in {} namespace.\n", s->ns);
-  for (const Target& t : targets) {
-    const api::Resource& r = *t.resource;
-    const bool pauses = subcommand == "pause" || subcommand == "resume";
-    const bool supported =
-        r.is("apps", "deployments") ||
-        (!pauses && (r.is("apps", "daemonsets") || r.is("apps", "statefulsets")));
-    if (!supported)
-      co_return bad_request(std::string(r.plural) + " do not support rollout " + subcommand);
-    s->ns = t.ref.ns;
-    SKIFF_CO_CHECK(
-        co_await run_rollout_subcommand(s, NamedResource{t.resource, t.ref.name}, subcommand));
-  }
-  co_return 0;
-}
-
-Task<Result<int>> run_scale(Session* s) {
-  if (s->request.replicas < 0) {
-    co_return bad_request(
-        "The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0");
-  }
-  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.arguments));
-  const std::int64_t expected = s->request.options.current_replicas;
-  for (const Target& t : targets) {
-    // The built-in kinds that can be scaled have this field where a Scale has it.
-    const std::int64_t actual = api::autoscalingv1::Scale(t.object->root()).spec().replicas();
-    if (expected >= 0 && expected != actual) {
-      co_return bad_request(fmt::format("Expected replicas to be {}, was {}", expected, actual));
-    }
-    Value patch = Value::object();
-    api::edit<api::autoscalingv1::Scale>(patch).spec().set_replicas(s->request.replicas);
-    if (s->request.dry_run != DryRun::client) {
-      const client::Ref ref = t.ref.sub("scale");
-      const client::WriteOptions options = write_options(*s);
-      SKIFF_CO_CHECK(
-          co_await s->client.patch(ref, api::PatchType::merge, std::move(patch), options));
-    }
-    print_result(*s, *t.resource, t.object->root(), "scaled");
-  }
+  if (targets.empty() && !s->failed) print_err("No resources found in {} namespace.\n", s->ns);
+  for (const Target& t : targets) s->check(co_await run_rollout_subcommand(s, t, subcommand));
   co_return 0;
 }
 

@@ -5,6 +5,8 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "verbs.hpp"
+#include "waiter.hpp"
+#include "write.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -172,25 +174,29 @@ Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
 // Waits until the container has started, and returns whether it still runs.
 Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string name) {
   std::string reported;
-  for (;;) {
-    SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
+  bool running = false;
+  const auto has_started = [&](const api::ObjectPtr& pod) -> Result<bool> {
+    if (!pod) return bad_request("pod " + ref.name + " has been deleted");
     const auto status = corev1::Pod(pod->root()).status();
     for (const auto list : {status.init_container_statuses(), status.container_statuses(),
                             status.ephemeral_container_statuses()}) {
       for (const auto container : list) {
         if (container.name() != name) continue;
         const auto state = container.state();
-        if (state.has_running() || state.has_terminated()) co_return state.has_running();
+        running = state.has_running();
+        if (running || state.has_terminated()) return true;
         const auto& message = state.waiting().message();
         if (message.empty() || message == std::exchange(reported, message)) continue;
         print_err("Warning: container {}: {}\n", name, message);
       }
     }
     if (api::is_terminal_phase(status.phase())) {
-      co_return bad_request("pod " + ref.name + " ended before container " + name + " started");
+      return bad_request("pod " + ref.name + " ended before container " + name + " started");
     }
-    co_await s->env.clock->sleep_for(100ms);
-  }
+    return false;
+  };
+  SKIFF_CO_CHECK(co_await wait_until(s, ref, TimePoint::max(), has_started));
+  co_return running;
 }
 
 Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string container) {
@@ -221,19 +227,19 @@ Task<Result<int>> debug_target(Session* s, Target target) {
                                : copies ? plan_copy(*s, corev1::Pod(target.object->root()))
                                         : plan_ephemeral(*s));
   client::Ref ref = client::resources::kPods.in(on_node ? s->ns : target.ref.ns);
-  const client::WriteOptions options = write_options(*s);
   if (on_node || copies) {
     api::edit<corev1::Pod>(plan.pod).set_api_version("v1").set_kind("Pod");
-    SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(plan.pod), options));
-    ref.name = created->name();
+    const Target pods{.ref = ref};
+    SKIFF_CO_TRY(const Value created, co_await send_write(s, pods, creation_of(plan.pod)));
+    ref.name = corev1::Pod(created).name();
   } else {
     ref.name = target.ref.name;
-    const client::Ref containers = ref.sub("ephemeralcontainers");
-    SKIFF_CO_CHECK(co_await s->client.patch(containers, api::PatchType::strategic,
-                                            std::move(plan.pod), options));
+    const Target containers{.ref = ref.sub("ephemeralcontainers")};
+    SKIFF_CO_CHECK(
+        co_await send_write(s, containers, patch_with(api::PatchType::strategic, plan.pod)));
   }
   if (copies && o.replace) {
-    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, {.grace_period_seconds = 0}));
+    SKIFF_CO_CHECK(co_await send_write(s, target, deletion_with({.grace_period_seconds = 0})));
   }
   if (plan.container.empty() || (!o.interactive && !o.attach)) co_return 0;
   co_return co_await attach_to_debugger(s, ref, plan.container);

@@ -239,7 +239,8 @@ Task<Result<std::vector<ObjectPtr>>> find_described(Session* s, NamedResource na
     co_return exact.error();
   ref.name.clear();
   SKIFF_CO_TRY(auto list, co_await s->client.list(ref, {}));
-  std::erase_if(list.items, [&](const ObjectPtr& o) { return !o->name().starts_with(named.name); });
+  std::erase_if(list.items,
+                [&](const ObjectPtr& o) { return !o->name().starts_with(named.name.value()); });
   if (list.items.empty()) co_return exact.error();
   co_return std::move(list.items);
 }
@@ -266,7 +267,7 @@ Task<Result<int>> run_describe(Session* s) {
       continue;
     }
     for (const ObjectPtr& object : *objects) {
-      const bool by_prefix = !n.name.empty() && n.name != object->name();
+      const bool by_prefix = n.name && n.name.value() != object->name();
       if (!first && !by_prefix) print_out("\n\n");
       first = false;
       const auto described =

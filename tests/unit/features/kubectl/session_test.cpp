@@ -3,7 +3,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "skiff/features/kubectl/session.hpp"
+#include "manifests.hpp"
 #include "skiff/lib/base/program.hpp"
 
 namespace session_test {
@@ -22,7 +22,7 @@ std::string named(const std::vector<std::string>& arguments) {
   for (const NamedResource& n : *names) {
     out += (out.empty() ? "" : " ") + std::string(n.resource->plural);
     if (!n.resource->group.empty()) out += "." + std::string(n.resource->group);
-    if (!n.name.empty()) out += "/" + n.name;
+    if (n.name) out += "/" + *n.name;
   }
   return out;
 }
@@ -45,6 +45,11 @@ TEST_CASE("resource arguments are parsed") {
       {{"po,svc"}, "pods services"},
       {{"po,svc", "a"}, "pods/a services/a"},
       {{"deployment/web", "svc/web"}, "deployments.apps/web services/web"},
+      {{"po,pods"}, "pods"},
+      {{"pod", ""}, "resource name may not be empty"},
+      {{"pod/"}, "resource name may not be empty"},
+      {{"pod", ".."}, "invalid resource name \"..\""},
+      {{"pod/a/status"}, "invalid resource name \"a/status\""},
       {{"events"}, "events"},
       {{""}, "the server doesn't have a resource type \"\""},
       {{"/a"}, "the server doesn't have a resource type \"\""},
@@ -53,7 +58,6 @@ TEST_CASE("resource arguments are parsed") {
   };
   for (const Row& row : rows) CHECK(named(row.arguments) == row.expected);
   CHECK(named({"pod/a", "b"}).starts_with("there is no need to specify a resource type"));
-  CHECK(named({"pod/"}).starts_with("there is no need to specify a resource type"));
   const std::string all = named({"all"});
   CHECK(all.find("pods") != std::string::npos);
   CHECK(all.find("configmaps") == std::string::npos);
@@ -96,19 +100,19 @@ TEST_CASE("manifests from files and directories") {
          R"({"apiVersion":"v1","kind":"Secret","metadata":{"name":"a"}}]})";
   std::ofstream(dir / "notes.txt") << "not a manifest";
   std::ofstream(dir / "deeper/c.yml") << config_map("c");
-  const auto names = [](const std::vector<std::string>& files, bool recursive) {
-    const auto read = read_manifests(files, recursive);
+  const auto names = [](const std::string& path, bool recursive) {
+    const auto read = read_manifests(path, recursive);
     if (!read) return read.error().message;
     std::string out;
     for (const auto& o : *read) out += o["metadata"]["name"].as_string() + " ";
     return out;
   };
-  CHECK(names({dir}, false) == "a b1 b2 ");
-  CHECK(names({dir / "b.yaml"}, false) == "b1 b2 ");
-  CHECK(names({dir}, true).find("c ") != std::string::npos);
-  CHECK(names({dir / "none"}, false).ends_with("does not exist"));
+  CHECK(names(dir, false) == "a b1 b2 ");
+  CHECK(names(dir / "b.yaml", false) == "b1 b2 ");
+  CHECK(names(dir, true).find("c ") != std::string::npos);
+  CHECK(names(dir / "none", false).ends_with("does not exist"));
   std::ofstream(dir / "b.yaml") << "{apiVersion: v1}";
-  CHECK(names({dir / "b.yaml"}, false).starts_with("Object 'Kind' is missing"));
+  CHECK(names(dir / "b.yaml", false).find("'Kind' is missing") != std::string::npos);
   fs::remove_all(dir);
 }
 
