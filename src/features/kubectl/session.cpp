@@ -117,7 +117,19 @@ void Session::warn(const std::string& text) {
 }
 
 Task<Result<Value>> Session::get(std::string path, std::string accept) {
-  return cmdutil::get_json(&client, std::move(path), std::move(accept));
+  constexpr std::size_t kMaxPageBytes = 1U << 30U;  // 500 objects of the largest size
+  http::ClientRequest get{.url = std::move(path), .max_body = kMaxPageBytes};
+  get.headers.add("Accept", std::move(accept));
+  const auto response = co_await client.request(std::move(get));
+  if (response) print_warnings(*this, response->headers);
+  co_return cmdutil::json_of(response);
+}
+
+void print_warnings(Session& s, const http::Headers& headers) {
+  for (const std::string_view header : headers.all("Warning")) {  // 299 - "text"
+    const auto text = api::parse_json(header.substr(std::min(header.find('"'), header.size())));
+    if (text) s.warn(text->as_string());
+  }
 }
 
 TimePoint Session::deadline() const {

@@ -24,6 +24,7 @@ Task<Result<void>> stream_body(Session* s, std::string path, Sink sink, std::str
   http::ClientRequest request{.url = std::move(path)};
   request.headers.add("Accept", std::move(accept));
   SKIFF_CO_TRY(const auto response, co_await s->client.stream(std::move(request)));
+  print_warnings(*s, response->headers());
   if (response->status() / 100 != 2) {
     SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
     co_return client::error_from_response(response->status(), body);

@@ -122,10 +122,7 @@ Task<Result<Value>> send_write(Session* s, Target target, WriteRequest write, st
   const auto request = http_request_of(s->request, target.ref, std::move(write), manager);
   for (int retries = 0;; ++retries) {
     SKIFF_CO_TRY(const auto response, co_await s->client.request(request));
-    for (const std::string_view header : response.headers.all("Warning")) {  // 299 - "text"
-      const auto text = api::parse_json(header.substr(std::min(header.find('"'), header.size())));
-      if (text) s->warn(text->as_string());
-    }
+    print_warnings(*s, response.headers);
     if (response.status / 100 == 2)
       co_return api::parse_json(response.body, {.max_bytes = SIZE_MAX});
     const auto delay = parse_integer<std::uint16_t>(response.headers.get("Retry-After"));

@@ -98,6 +98,9 @@ class Session {
   std::set<std::string> warnings_;
 };
 
+// Passes the Warning headers of a response to warn().
+void print_warnings(Session& session, const http::Headers& headers);
+
 // The `kind` of the error's details is the type as it was given.
 inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". Fails with bad_request and

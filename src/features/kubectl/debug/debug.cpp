@@ -205,14 +205,12 @@ Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string co
   s->request.arguments.assign(1, ref.name);
   s->request.container = container;
   if (running) {
-    if (s->request.options.interactive && !s->request.options.quiet) {
-      print_err("If you don't see a command prompt, try pressing enter.\n");
-    }
     const auto attached = co_await run_attach(s);
     if (attached) co_return attached;
     print_err("warning: failed to attach to pod/{}, printing its log: {}\n", ref.name,
               attached.error().message);
   }
+  s->request.follow = true;  // success must mean all of the output
   co_return co_await run_logs(s);
 }
 
