@@ -64,6 +64,8 @@ class Bundle {
   Result<void> close() {
     ok_ = archive_write_close(archive_) == ARCHIVE_OK && ok_;
     if (ok_) return {};
+    if (const int number = archive_errno(archive_); number > 0)
+      return errno_error(number, "failed to write the support bundle");
     const char* reason = archive_error_string(archive_);
     return unavailable(reason != nullptr ? reason : "failed to write the support bundle");
   }
