@@ -14,8 +14,8 @@ from pods import start_pods, wait_logged
 READS = r"""
 get cm -l none -o jsonpath={.items[0].metadata.name}
 get cm -l size --sort-by=.data.size -o name
-get cm --sort-by=.typo
-get cm small large --sort-by=.metadata.name
+get cm --sort-by=.typo -o name
+get cm small large --sort-by=.metadata.name -o name
 get clusterroles --chunk-size=7 -o name
 get cm --chunk-size=1
 get cm -o custom-columns-file=columns
@@ -40,7 +40,7 @@ get pods -A '-o=custom-columns=D:spec.containers[?(@.image!="a")].image'
 get nodes -o 'jsonpath={range .items[*]}{@.metadata.name}:{range @.status.conditions[*]}{@.type};{end}{end}'
 get nodes -o=custom-columns=N:.metadata.name,K:.spec.taints[*].key
 get secrets,cm --kubeconfig=limited
-describe cm small --kubeconfig=limited
+describe pod ended --kubeconfig=limited
 describe cm absent small
 describe cm -l size
 describe cm ''

@@ -1,5 +1,7 @@
 // kubectl get: prints server-side Tables, or objects in an -o format.
 
+#include <set>
+
 #include "describe/description.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -239,9 +241,7 @@ struct PrintedTables {
 
 Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> names) {
   PrintedTables out;
-  const bool show_kind =
-      std::ranges::any_of(names, [&](const auto& n) { return n.resource != names[0].resource; }) ||
-      s->request.options.show_kind;
+  std::set<const api::Resource*> types;  // that could be read
   struct Section {
     const api::Resource* resource;
     Value table;
@@ -259,12 +259,14 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     if (Table(*table).kind() != "Table")
       co_return bad_request(fmt::format("the server has no table for {}; use -o name or -o yaml",
                                         n.resource->plural));
+    types.insert(n.resource);
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
     if (sections.empty() || sections.back().resource != n.resource)
       sections.push_back({n.resource, *table});
     for (const auto row : Table(*table).rows()) sections.back().rows.push_back(row.json());
   }
+  const bool show_kind = types.size() > 1 || s->request.options.show_kind;
   const bool headers = !s->request.no_headers;
   for (auto& [resource, table, rows] : sections) {
     SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, rows, true));
