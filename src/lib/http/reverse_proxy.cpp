@@ -5,6 +5,7 @@
 #include <set>
 
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/http/header_names.hpp"
 
 namespace skiff::http {
@@ -41,6 +42,7 @@ Headers end_to_end_headers(const Headers& headers) {
 }
 
 Task<Result<void>> send_rest(ResponseStream* response, Exchange* exchange) {
+  const AbortIfCanceled guard(*exchange);
   for (;;) {
     auto part = co_await response->read();
     if (!part) {

@@ -9,6 +9,7 @@
 #include "routing/headers.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::ingress {
@@ -423,6 +424,7 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   }
   if (state->h2c) state->exchange->set_read_ahead(http::kH2cWindowBytes);
   Result<void> written = co_await state->exchange->start(std::move(response));
+  const http::AbortIfCanceled guard(*state->exchange);
   while (written) {
     auto chunk = co_await within_seconds(*env_.clock, read_timeout, reply->read());
     if (!chunk) state->exchange->abort();

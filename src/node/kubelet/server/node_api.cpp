@@ -5,6 +5,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/http/query_flag.hpp"
 #include "stats/stats.hpp"
 #include "volumes/released_volumes.hpp"
@@ -258,6 +259,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   http::Response head = http::Response::make(200, "text/plain", {});
   head.no_write_timeout = true;
   if (!co_await exchange.start(std::move(head))) co_return;
+  const http::AbortIfCanceled guard(exchange);
   auto running = [runtime = &runtime_, id = status->id] {
     const auto current = runtime->container_status(id);
     return current && current->state != runtime::ContainerState::exited;

@@ -14,6 +14,7 @@
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -201,6 +202,7 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     co_return;
   }
   if (!co_await exchange->start(http::Response::make(200, log->content_type, {}))) co_return;
+  const http::AbortIfCanceled guard(*exchange);
   for (std::uint64_t offset = 0; offset < log->size;) {
     Result<std::string> chunk = co_await calls.run("read", kLogFileTimeout, [log, offset] {
       return read_log_chunk(*log, offset, std::min(clamp_size(log->size - offset), kLogChunkBytes));
