@@ -40,7 +40,6 @@ get pods -A '-o=custom-columns=D:spec.containers[?(@.image!="a")].image'
 get nodes -o 'jsonpath={range .items[*]}{@.metadata.name}:{range @.status.conditions[*]}{@.type};{end}{end}'
 get nodes -o=custom-columns=N:.metadata.name,K:.spec.taints[*].key
 get secrets,cm --kubeconfig=limited
-describe pod ended --kubeconfig=limited
 describe cm absent small
 describe cm -l size
 describe cm ''
@@ -203,3 +202,9 @@ def test_a_proxy_url_is_not_bypassed(objects, server):
         "proxy-url"
         in run(SKIFF, "kubectl", "get", "pods", "--kubeconfig", server.write("proxied", config), ok=False).stderr
     )
+
+
+def test_describe_omits_events_that_it_may_not_read(objects):
+    """kubectl claims that there are none."""
+    line = "describe pod ended --kubeconfig=limited"
+    assert outcome("ours", line) == (0, re.sub(r"Events: +<none>\n", "", outcome("real", line)[1]), False)
