@@ -15,7 +15,7 @@
 
 namespace skiff::files {
 
-// Writes all of `bytes` to a blocking descriptor. `name` identifies the file in the error.
+// Writes all of `bytes`, and waits even if `fd` is non-blocking. `name` is for the error.
 Result<void> write_all(int fd, std::string_view bytes, const std::string& name);
 
 // Flushes the directory that holds `path`, which makes the creation or removal of `path` durable.
