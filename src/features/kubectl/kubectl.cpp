@@ -31,7 +31,7 @@ std::string usage_text() {
 }
 
 Error unknown_verb(const std::string& verb) {
-  if (lists_verb("alpha certificate kuberc options plugin", verb)) {
+  if (lists_verb("alpha kuberc options plugin", verb)) {
     return bad_request("skiff kubectl does not support \"" + verb + "\"; use the full kubectl");
   }
   std::vector<std::string> known;
@@ -47,33 +47,16 @@ Error unknown_verb(const std::string& verb) {
 // Refuses the positional arguments that a verb has no use for. Other verbs check their own.
 Result<void> check_arguments(const Request& r) {
   // A subcommand counts as an argument.
-  constexpr std::pair<std::string_view, std::size_t> kLimits[] = {{"api-resources", 0},
-                                                                  {"api-versions", 0},
-                                                                  {"apply", 0},
-                                                                  {"attach", 1},
-                                                                  {"auth whoami", 1},
-                                                                  {"auth can-i", 4},
-                                                                  {"cluster-info", 0},
-                                                                  {"completion", 1},
-                                                                  {"config current-context", 1},
-                                                                  {"config set-context", 2},
-                                                                  {"config view", 1},
-                                                                  {"diff", 0},
-                                                                  {"events", 0},
-                                                                  {"proxy", 0},
-                                                                  {"replace", 0},
-                                                                  {"top", 2},
-                                                                  {"version", 0}};
-  const char* files_or_names = "autoscale create delete describe edit expose get patch scale wait";
+  constexpr std::pair<std::string_view, std::size_t> kLimits[] = {
+      {"api-resources", 0}, {"api-versions", 0}, {"apply", 0},        {"attach", 2},
+      {"auth whoami", 1},   {"auth can-i", 3},   {"cluster-info", 1}, {"completion", 1},
+      {"diff", 0},          {"events", 0},       {"proxy", 0},        {"replace", 0},
+      {"top", 2},           {"version", 0}};
   if (r.arguments.empty()) return {};
   for (const auto& [command, limit] : kLimits) {
     if (command != r.verb && command != r.verb + " " + r.arguments[0]) continue;
     if (r.arguments.size() > limit)
       return bad_request("unexpected argument \"" + r.arguments[limit] + "\"");
-  }
-  if (!r.files.empty() && lists_verb(files_or_names, r.verb)) {
-    return bad_request("unexpected argument \"" + r.arguments[0] +
-                       "\": it cannot be combined with -f");
   }
   return {};
 }
@@ -90,6 +73,12 @@ Result<void> prepare(Request& r) {
   if (r.verb != "explain") {
     SKIFF_TRY(r.output, resolve_format(r.output, r.options.output_template));
   }
+  if (r.output == "wide" && !lists_verb("api-resources get", r.verb))
+    return bad_request(r.verb + " has no -o wide");
+  if (r.options.list && !r.output.empty()) return bad_request("--list cannot be combined with -o");
+  if (r.options.force_conflicts && !r.options.server_side)
+    return bad_request("--force-conflicts needs --server-side");
+  if (!r.ns.empty()) SKIFF_CHECK(check_object_name(r.ns));
   return check_arguments(r);
 }
 
@@ -132,9 +121,16 @@ Result<client::ClusterAccess> find_access(const Request& r) {
   return target.access();
 }
 
+// Whether the command only prints an object that it makes from its flags.
+bool needs_no_cluster(const Request& r) {
+  return r.dry_run == DryRun::client && lists_verb("create run", r.verb) && r.files.empty() &&
+         r.options.from.empty() && r.kubeconfig.empty() && r.context.empty();
+}
+
 Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
                int* exit_code) {
   auto access = find_access(request);
+  if (!access && needs_no_cluster(request)) access = client::ClusterAccess();
   Result<int> result = 1;
   const int failure_code =
       request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
@@ -142,6 +138,7 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
     Session session(env, std::move(*access), std::move(request));
     result = co_await verb(&session);
     if (result && session.failed) result = failure_code;
+    if (const Result<void> written = flush_output(); result && !written) result = written.error();
   } else {
     result = bad_request(access.error().message);  // not an "Error from server"
   }
@@ -157,6 +154,9 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
 
 Result<int> kubectl_main(cmdutil::CommandLine& line) {
   line.set_name("error");
+  // Each verb treats them as kubectl does.
+  line.allow_empty_arguments();
+  line.allow_empty_values();
   std::vector<std::string> after_dashes = line.take_after_dashes();
   std::vector<std::string>& args = line.args();
   if (!args.empty() && args.front() == "__complete") {
@@ -171,6 +171,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   }
   Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
   if (request.verb == "kustomize") return kustomize_unavailable();
+  if (request.verb == "config") return config_main(line, std::move(request));
   const VerbEntry* entry = verb_named(verb);
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
@@ -183,6 +184,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     request.arguments.insert(request.arguments.end(), request.after_dashes.begin(),
                              request.after_dashes.end());
   }
+  SKIFF_CHECK(check_subcommand_flags(line, request));
   SKIFF_CHECK(prepare(request));
   if (request.options.client) {
     if (!request.output.empty()) return bad_request("--client has no output formats");
@@ -190,7 +192,6 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     return 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
-  if (request.verb == "config") return config_main(request, line.given("namespace"));
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   print_to(script.empty() ? stderr : stdout, "{}",

@@ -36,6 +36,14 @@ Result<std::vector<std::string>> CommandLine::parse(std::string usage, Count cou
   SKIFF_TRY(std::vector<std::string> arguments, Flags::parse(args_));
   if (wants_help) return make_error(Code::canceled, kHelpRequested, help_text());
   SKIFF_CHECK(check_count(arguments, count));
+  if (!allows_empty_arguments_ && contains(arguments, ""))
+    return bad_request("an argument is empty");
+  for (const Setting& flag : settings()) {
+    if (allows_empty_values_ || flag.value_name == "TEXT" || flag.value_name.ends_with("..."))
+      continue;
+    if (flag.value.empty())
+      return bad_request(fmt::format("the value of --{} is empty", flag.name));
+  }
   return arguments;
 }
 
@@ -98,12 +106,10 @@ int CommandLine::report(const Error& error) const {
 }
 
 int run_command(CommandMain main, CommandLine line) {
-  const Result<int> code = main(line);
-  if (!code) return line.report(code.error());
-  if (*code == 0 && (std::fflush(stdout) != 0 || std::ferror(stdout) != 0)) {
-    return line.report(Error{Code::unavailable, "failed to write to the standard output"});
-  }
-  return *code;
+  const Result<int> result = main(line);
+  const int code = result ? *result : line.report(result.error());
+  const Result<void> written = flush_output();
+  return code == 0 && !written ? line.report(written.error()) : code;
 }
 
 Result<int> run_task(const std::function<Task<Result<void>>(Env)>& task) {

@@ -70,23 +70,29 @@ struct Options : private VerbFlags {
       items("get", "label-columns", "LABEL,...", "labels to show as additional columns", 'L');
   const bool& show_kind = toggle("get", "show-kind", "prefix each name with its resource type");
   const Text& raw = text("get", "raw", "PATH", "request this API path and print the raw response");
+  const std::uint32_t& chunk_size = flag<std::uint32_t>(
+      "get", "chunk-size", 500, "N", "objects per request; 0 for all at once (default {})");
+  const Text& output_directory =
+      text("cluster-info", "output-directory", "DIR", "with dump, write files to this directory");
   const bool& watch_only = toggle("get", "watch-only", "watch for changes without listing first");
   const bool& output_watch_events =
       toggle("get", "output-watch-events", "with --watch, show the type of each event");
   const Text& subresource =
       text("get patch auth", "subresource", "NAME", "subresource to use, such as status or scale");
-  const bool& show_managed_fields = toggle("get apply create edit", "show-managed-fields",
-                                           "include managedFields in JSON and YAML output");
+  const bool& show_managed_fields = toggle(
+      "get apply create edit annotate autoscale expose label patch replace rollout run scale set "
+      "taint wait",
+      "show-managed-fields", "include managedFields in JSON and YAML output");
   const bool& server_side = toggle("apply diff", "server-side", "use server-side apply");
   const bool& force_conflicts = toggle("apply diff", "force-conflicts",
                                        "with --server-side, take ownership of conflicting fields");
   const Text& field_manager = text(
-      "apply create label annotate patch replace scale set edit expose run autoscale diff taint",
+      "apply create label annotate patch replace rollout set edit expose run autoscale diff taint",
       "field-manager", "NAME", "manager name to record in managedFields");
   const bool& now = toggle("delete", "now", "use a grace period of one second");
   const Text& cascade =
-      flag<Text>("delete", "cascade", "Background", "background|foreground|orphan",
-                 "how to delete dependent objects (default {})",
+      flag<Text>("apply delete replace run", "cascade", "Background",
+                 "background|foreground|orphan", "how to delete dependent objects (default {})",
                  cmdutil::Choice<std::string>{{"background", "Background"},
                                               {"foreground", "Foreground"},
                                               {"orphan", "Orphan"},
@@ -96,16 +102,27 @@ struct Options : private VerbFlags {
       toggle("label annotate taint", "overwrite", "allow existing values to be replaced");
   const bool& list =
       toggle("label annotate set", "list", "print the current values without changing them");
-  const List& image = items("create run set", "image", "IMAGE", "container image");
+  const List& image = items("create", "image", "IMAGE", "container image");
+  const Text& run_image = text("run", "image", "IMAGE", "container image");
+  const bool& expose = toggle("run", "expose", "also create a Service for --port");
+  const std::optional<bool>& attach_after_run = flag<std::optional<bool>>(
+      "run", "attach", {}, "", "wait for the pod and attach to it; implied by -i");
+  const Duration& pod_running_timeout =
+      flag<Duration>("run", "pod-running-timeout", 1min, "DURATION",
+                     "maximum time to wait for the pod (default 1m)", api::parse_go_duration);
+  const Text& container_pattern =
+      flag<Text>("set", "containers", "*", "PATTERN", "containers to change (default {})", 'c');
+  const api::Value& service_selector =
+      document("expose", "selector", "LABELS", "pod selector of the Service", parse_key_values);
   const std::int64_t& port =
       flag<std::int64_t>("create run expose", "port", 0, "PORT", "port to expose",
                          cmdutil::Between<std::int64_t>{0, 65535});
   const std::vector<KeyValue>& from_literal = repeated<KeyValue>(
       "create", "from-literal", "KEY=VALUE", "key and value to add to a ConfigMap or Secret");
   const List& from_file =
-      repeated("create", "from-file", "[KEY=]FILE", "file to add to a ConfigMap or Secret");
-  const List& from_env_file = repeated("create", "from-env-file", "FILE",
-                                       "file of KEY=VALUE lines to add to a ConfigMap or Secret");
+      items("create", "from-file", "[KEY=]FILE", "file to add to a ConfigMap or Secret");
+  const List& from_env_file = items("create", "from-env-file", "FILE",
+                                    "file of KEY=VALUE lines to add to a ConfigMap or Secret");
   const Text& type = text("create expose", "type", "TYPE", "type of a Secret or Service");
   const api::PatchType& patch_type =
       flag("patch", "type", api::PatchType::strategic, "strategic|json|merge",
@@ -144,18 +161,17 @@ struct Options : private VerbFlags {
   const List& verb = items("create", "verb", "VERB,...", "verbs that a Role or ClusterRole allows");
   const List& resource =
       items("create", "resource", "TYPE,...", "resources that a Role or ClusterRole applies to");
-  const List& resource_name = items("create", "resource-name", "NAME,...",
-                                    "object names that a Role or ClusterRole is limited to");
+  const List& resource_name = repeated("create", "resource-name", "NAME",
+                                       "object names that a Role or ClusterRole is limited to");
   const List& non_resource_url = items("create", "non-resource-url", "PATH,...",
                                        "non-resource URLs that a ClusterRole allows");
   const Text& role = text("create", "role", "NAME", "Role that a RoleBinding grants");
   const Text& clusterrole = text("create", "clusterrole", "NAME",
                                  "ClusterRole that a RoleBinding or ClusterRoleBinding grants");
-  const List& user = items("create", "user", "NAME", "user to bind to the role");
-  const List& group = items("create", "group", "NAME", "group to bind to the role");
-  const std::vector<api::NamespacedName>& serviceaccount =
-      items<api::NamespacedName>("create set", "serviceaccount", "NS:NAME",
-                                 "ServiceAccount to bind to the role", parse_account);
+  const List& user = repeated("create", "user", "NAME", "user to bind to the role");
+  const List& group = repeated("create", "group", "NAME", "group to bind to the role");
+  const std::vector<api::NamespacedName>& serviceaccount = items<api::NamespacedName>(
+      "create", "serviceaccount", "NS:NAME", "ServiceAccount to bind to the role", parse_account);
   const api::Value& hard =
       flag<api::Value>("create", "hard", api::Value::object(), "NAME=AMOUNT,...",
                        "hard limits of a ResourceQuota", parse_key_values);
@@ -216,12 +232,15 @@ struct Options : private VerbFlags {
       flag<api::Value>("set", "requests", api::Value::object(), "cpu=N,...",
                        "resource requests, for set resources", parse_key_values);
   const std::int64_t& current_replicas = flag<std::int64_t>(
-      "scale", "current-replicas", -1, "N", "scale only if the current number of replicas is N");
+      "scale", "current-replicas", -1, "N", "scale only if the current number of replicas is N",
+      cmdutil::AtLeast<std::int64_t>{-1});
   const api::Value& patch =
       document("patch", "patch", "DOCUMENT", "patch to apply", parse_yaml_flag, 'p');
   const Text& patch_file = text("patch", "patch-file", "FILE", "file with the patch to apply");
   const bool& all_containers =
       toggle("logs", "all-containers", "print the logs of all containers in the pod");
+  const std::uint32_t& max_log_requests = flag<std::uint32_t>(
+      "logs", "max-log-requests", 5, "N", "maximum number of logs to follow (default {})");
   const bool& prefix = toggle("logs", "prefix", "prefix each line with the pod and container name");
   const Text& address =
       text("port-forward proxy", "address", "ADDR", "address to listen on (default localhost)");
@@ -242,7 +261,8 @@ struct Options : private VerbFlags {
       toggle("debug", "attach", "wait for the container and attach to it; implied by -i");
   const bool& arguments_only =
       toggle("debug", "arguments-only", "pass the arguments to the image's entrypoint");
-  const bool& quiet = toggle("debug", "quiet", "omit informational messages", 'q');
+  const bool& quiet =
+      toggle("debug exec attach run auth", "quiet", "omit informational messages", 'q');
   const Text& copy_to = text("debug", "copy-to", "NAME", "debug a copy of the pod with this name");
   const std::vector<KeyValue>& set_image =
       items<KeyValue>("debug", "set-image", "CONTAINER=IMAGE,...",
@@ -283,8 +303,8 @@ struct Options : private VerbFlags {
                                         "HTTP methods to reject (default: none)");
   const bool& disable_filter =
       toggle("proxy", "disable-filter", "accept all requests, including those of web pages");
-  const std::optional<WaitCondition>& condition = flag<std::optional<WaitCondition>>(
-      "wait", "for", {}, "WHAT", "state to wait for (condition=NAME, delete, ...)");
+  const std::vector<WaitCondition>& conditions = repeated<WaitCondition>(
+      "wait", "for", "WHAT", "state to wait for (condition=NAME, delete, ...)");
   const Text& subject = text("events", "for", "TYPE/NAME", "object whose events to show");
   const List& types = items("events", "types", "TYPE,...", "event types to show: Normal, Warning",
                             cmdutil::Choice<Text>{{"Normal", "Normal"},
@@ -295,8 +315,8 @@ struct Options : private VerbFlags {
       flag<Text>("top", "sort-by", "", "cpu|memory", "resource to sort by, in descending order",
                  cmdutil::OneOf{"cpu", "memory"});
   const bool& containers = toggle("top", "containers", "show usage per container");
-  const bool& show_events =
-      flag<bool>("describe", "show-events", true, "", "include the object's events (default {})");
+  const std::optional<bool>& show_events = flag<std::optional<bool>>(
+      "describe", "show-events", {}, "", "include events (default: only for a single object)");
   const bool& recursive = toggle("explain", "recursive", "show nested fields");
   const bool& ignore_daemonsets =
       toggle("drain", "ignore-daemonsets", "skip pods managed by a DaemonSet");
@@ -308,14 +328,13 @@ struct Options : private VerbFlags {
   const std::optional<bool>& namespaced =
       flag<std::optional<bool>>("api-resources", "namespaced", {}, "",
                                 "list only namespaced (true) or cluster-scoped (false) resources");
-  const Text& api_group =
-      text("api-resources", "api-group", "GROUP", "list only resources in this API group");
-  const bool& current = toggle("config", "current", "with set-context, modify the current context");
+  const std::optional<Text>& api_group = flag<std::optional<Text>>(
+      "api-resources", "api-group", {}, "GROUP", "list only resources in this API group");
   const bool& raw_config = toggle("config", "raw", "with view, include private keys and tokens");
   const bool& minify =
       toggle("config", "minify", "with view, show only what the current context uses");
-  const bool& save_config =
-      toggle("create replace run expose", "save-config", "record the object for a later apply");
+  const bool& save_config = toggle("autoscale create replace run expose", "save-config",
+                                   "record the object for a later apply");
   const api::Value& overrides = flag<api::Value>(
       "run", "overrides", {}, "JSON", "merge patch for the generated pod", parse_json_flag);
   const std::vector<KeyValue>& annotations =
@@ -326,7 +345,8 @@ struct Options : private VerbFlags {
   const std::int64_t& limit_bytes =
       flag<std::int64_t>("logs", "limit-bytes", 0, "N", "print at most N bytes");
   const std::int64_t& revision = flag<std::int64_t>(
-      "rollout", "revision", 0, "N", "with history, show this revision's pod template");
+      "rollout", "revision", 0, "N", "revision to show with history, or to expect with status",
+      cmdutil::AtLeast<std::int64_t>{0});
   const List& verbs =
       items("api-resources", "verbs", "VERB,...", "list only resources with all these verbs");
   const Text& as = text("auth", "as", "USER", "user to impersonate");
