@@ -79,9 +79,13 @@ Task<void> ClusterMembership::stop() { co_return; }
 
 std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
                                                    const Options& options) {
+  const bool uses_raft = RaftMembership::is_selected(node, options);
+  if (options.sqlite.durability != store::Durability::full && (uses_raft || options.uses_etcd())) {
+    log::warn("membership",
+              "--durability does not apply with Raft or etcd, which sync every write");
+  }
   if (options.uses_etcd()) return make_etcd_membership(env, node, options);
-  if (RaftMembership::is_selected(node, options))
-    return std::make_unique<RaftMembership>(env, node, options);
+  if (uses_raft) return std::make_unique<RaftMembership>(env, node, options);
   return std::make_unique<SingleServer>(env, node, options);
 }
 

@@ -143,8 +143,10 @@ void Options::add_flags(cmdutil::Flags& f) {
   f.add("datastore-password-file", &etcd_files.password, "FILE",
         "file with the password for etcd authentication");
   f.add("durability", &sqlite.durability, "MODE",
-        "write durability: full survives power loss; relaxed survives a crash of skiff, but power "
-        "loss may drop the last seconds of acknowledged writes (default {})",
+        "write durability of a single server: full survives power loss; relaxed survives a crash "
+        "of skiff, but power "
+        "loss may drop the last seconds of acknowledged writes; does not apply with Raft or etcd "
+        "(default {})",
         cmdutil::Choice<Durability>{{"full", Durability::full}, {"relaxed", Durability::relaxed}});
   f.add("history", &history, "DURATION",
         fmt::format("how long to retain old object versions for skiff history and skiff undo "

@@ -275,7 +275,6 @@ Result<void> RaftMembership::set_identity(const Identity& identity) {
 Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o) {
   raft::EntriesOptions entries;
   entries.directory = node_.data_dir + "/raft";
-  entries.durability = options_.sqlite.durability;
   SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
   o.id = me_.id;
   o.address = node_.own_url();

@@ -117,9 +117,7 @@ class Entries {
 };
 
 struct EntriesOptions {
-  std::string directory;  // made when missing, mode 0700
-  // relaxed: no fsync. Acknowledged writes can then be lost if a majority loses power.
-  store::Durability durability = store::Durability::full;
+  std::string directory;                  // made when missing, mode 0700
   std::size_t segment_bytes = 4U << 20U;  // segment files are overwritten in place and recycled
 };
 // Opens checksummed segment files and locks the directory. Each batch costs one write and one

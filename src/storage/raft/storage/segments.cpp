@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstring>
 
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/storage/store/checksum.hpp"
 #include "skiff/storage/store/format.hpp"
@@ -98,9 +99,7 @@ Error disk_error(int number, const std::string& what) {
 }  // namespace
 
 Result<std::unique_ptr<Segments>> Segments::open(EntriesOptions options, Meter meter) {
-  if (::mkdir(options.directory.c_str(), 0700) != 0 && errno != EEXIST) {
-    return errno_error(errno, options.directory);
-  }
+  SKIFF_CHECK(files::make_private_directory(options.directory));
   std::unique_ptr<Segments> out(new Segments(std::move(options), std::move(meter)));
   const std::string lock = out->options_.directory + "/lock";
   out->lock_.reset(::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
@@ -213,10 +212,13 @@ Result<Entries::Loaded> Segments::load() {
     segments_.pop_back();
     break;
   }
-  if (!segments_.empty()) {
-    const std::string name = path(segments_.back().seq);
+  // What was loaded counts as stored, but the previous process may not have synced it. The newest
+  // file stays open.
+  SKIFF_CHECK(sync_directory());
+  for (const Segment& segment : segments_) {
+    const std::string name = path(segment.seq);
     file_.reset(::open(name.c_str(), O_RDWR | O_CLOEXEC));
-    if (!file_) return errno_error(errno, name);
+    if (!file_ || ::fsync(file_.get()) != 0) return errno_error(errno, name);
     struct stat info {};
     if (::fstat(file_.get(), &info) == 0) capacity_ = static_cast<std::size_t>(info.st_size);
   }
@@ -251,14 +253,12 @@ Result<void> Segments::write_and_sync(std::string_view bytes, std::size_t at) {
     done += static_cast<std::size_t>(n);
   }
   meter_.wrote(bytes.size());
-  if (options_.durability == store::Durability::full) {
-    if (::fdatasync(file_.get()) != 0) {
-      // The kernel may have dropped the failed pages, so never write to this file again.
-      sync_failed_ = true;
-      return disk_error(errno, name);
-    }
-    meter_.synced();
+  if (::fdatasync(file_.get()) != 0) {
+    // The kernel may have dropped the failed pages, so never write to this file again.
+    sync_failed_ = true;
+    return disk_error(errno, name);
   }
+  meter_.synced();
   return {};
 }
 
@@ -284,7 +284,7 @@ Result<int> Segments::spare_file(std::size_t bytes) {
     meter_.wrote(static_cast<std::size_t>(done));
     size += static_cast<std::size_t>(done);
   }
-  if (grown && options_.durability == store::Durability::full && ::fsync(fd) != 0) {
+  if (grown && ::fsync(fd) != 0) {
     const int number = errno;
     ::close(fd);
     return disk_error(number, spare);
@@ -322,11 +322,14 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
   segments_.push_back(segment);
   file_.reset(fd);
   sync_failed_ = false;
-  Result<void> outcome =
-      write_and_sync(encode_header({kFormat, seq, previous_end}) + encode_record(seq, payload), 0);
-  if (outcome) outcome = sync_directory();
+  // The name comes first: after a power cut, a recycled file must not have its old name and its new
+  // header.
+  Result<void> outcome = sync_directory();
+  const std::string header = encode_header({kFormat, seq, previous_end});
+  if (outcome) outcome = write_and_sync(header + encode_record(seq, payload), 0);
   if (outcome) return {};
   ::unlink(path(seq).c_str());
+  (void)sync_directory();  // the first error is the one to report
   segments_.pop_back();
   file_ = std::move(old_file);
   sync_failed_ = had_failed;
@@ -335,7 +338,6 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
 }
 
 Result<void> Segments::sync_directory() {
-  if (options_.durability != store::Durability::full) return {};
   const int fd = ::open(options_.directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (fd < 0) return disk_error(errno, options_.directory);
   const int error_number = ::fsync(fd) != 0 ? errno : 0;

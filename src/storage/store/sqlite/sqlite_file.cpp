@@ -199,6 +199,9 @@ Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) 
   last_append_rows_ = rows.size() + due.size();
   if (!rows.empty() || !due.empty() || reserve) {
     Result<void> written = mark_open();
+    // The user may discard a root key as soon as this record no longer needs it.
+    const auto has_keys = [](const Row& row) { return row.record->item->key == kDataKeysKey; };
+    if (!syncs_every_commit() && std::ranges::any_of(rows, has_keys)) set_synchronous(true);
     Metadata metadata = metadata_;
     if (reserve) {
       metadata.reserved_revision = newest_volatile + kReservedRevisions;

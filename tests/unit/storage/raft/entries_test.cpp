@@ -111,7 +111,7 @@ TEST_CASE("entries are read back across many segments", "[raft][entries]") {
     }
     // The last ten are replaced by another leader's.
     REQUIRE(segments->write(one(193, 2, "b")).has_value());
-    auto second = Segments::open({dir.path.string(), store::Durability::full, 4096}, {});
+    auto second = Segments::open({dir.path.string(), 4096}, {});
     REQUIRE_FALSE(second.has_value());
     CHECK(second.error().code == Code::conflict);
   }

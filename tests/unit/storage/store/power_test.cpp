@@ -1,5 +1,6 @@
 // Injects a power loss or write failure at every write of a workload. All acknowledged data must be
 // intact, and no unwritten data may appear.
+#include <algorithm>
 #include <catch2/catch_test_macros.hpp>
 #include <map>
 #include <set>
@@ -21,9 +22,11 @@ using State = std::map<std::string, Version>;
 // Appends, steps and merges in an order that the seed decides, on one disk.
 class Workload {
  public:
-  Workload(CrashVfs& vfs, std::uint64_t seed) : vfs_(vfs), random_(seed) {
+  Workload(CrashVfs& vfs, std::uint64_t seed, Durability durability = Durability::full)
+      : vfs_(vfs), random_(seed) {
     options_.path = "/crash/db";
     options_.history_bytes = 6000;
+    options_.durability = durability;
   }
 
   // False when opening failed.
@@ -53,7 +56,7 @@ class Workload {
       if (what == 6) (void)file_->compact_step(WallTime{});
       if (what == 7) (void)reader_->checkpoint();
       if (what == 8) (void)file_->checkpoint();
-      if (what == 9 && random_.below(4) == 0) (void)file_->sync();
+      if (what == 9 && random_.below(4) == 0 && file_->sync()) unsynced_.clear();
     }
   }
   void drop() {
@@ -76,10 +79,11 @@ class Workload {
         if (!r.is_volatile) durable[r.item->key] = {r.item->value, r.item->modified};
       }
     }
-    const bool whole = durable == acked_ || (in_doubt_ && durable == *in_doubt_);
+    const bool whole = durable == acked_ || (in_doubt_ && durable == *in_doubt_) ||
+                       std::ranges::count(unsynced_, durable) > 0;
     if (!whole) show("recovered", durable), show("acknowledged", acked_);
     REQUIRE(whole);
-    REQUIRE(recovered_ >= newest_acked_);
+    if (unsynced_.empty()) REQUIRE(recovered_ >= newest_acked_);
   }
 
   const std::string& error() const { return error_; }
@@ -119,6 +123,7 @@ class Workload {
     std::vector<Record> records;
     for (std::uint64_t n = 1 + random_.below(3); n > 0; --n) records.push_back(make(after));
     if (file_->append(records, random_.below(5) == 0)) {
+      if (options_.durability == Durability::relaxed) unsynced_.push_back(acked_);
       acked_ = std::move(after);
       newest_acked_ = next_;
       in_doubt_.reset();
@@ -134,6 +139,7 @@ class Workload {
   std::unique_ptr<SqliteFile> file_;
   std::unique_ptr<SqliteReader> reader_;
   State acked_;
+  std::vector<State> unsynced_;  // earlier states that relaxed durability may return to
   State volatile_;
   std::optional<State> in_doubt_;
   std::set<std::string> written_;
@@ -145,21 +151,21 @@ class Workload {
 
 constexpr int kSteps = 60;
 
-std::uint64_t operations_of(std::uint64_t seed) {
+std::uint64_t operations_of(std::uint64_t seed, Durability durability = Durability::full) {
   CrashVfs vfs;
-  Workload work(vfs, seed);
+  Workload work(vfs, seed, durability);
   REQUIRE(work.start());
   work.run(kSteps);
   return vfs.operations;
 }
 
 // The workload of `seed` with a power loss at operation `at`.
-void lose_power(std::uint64_t seed, std::uint64_t at) {
+void lose_power(std::uint64_t seed, std::uint64_t at, Durability durability = Durability::full) {
   INFO("seed " << seed << ", power lost at operation " << at);
   CrashVfs vfs;
   SeededRandom crash_random(seed * 1'000'003 + at);
   vfs.fail_from = at;
-  Workload work(vfs, seed);
+  Workload work(vfs, seed, durability);
   if (work.start()) work.run(kSteps);
   work.drop();
   vfs.crash(crash_random);
@@ -200,6 +206,15 @@ TEST_CASE("power lost at any write loses nothing that was acknowledged") {
     const std::uint64_t all = operations_of(seed);
     REQUIRE(all > 100);
     for (std::uint64_t at = 1; at <= all; ++at) lose_power(seed, at);
+  }
+  log::set_level(log::Level::info);
+}
+
+TEST_CASE("with relaxed durability, power lost at any write leaves a state since the last sync") {
+  log::set_level(log::Level::off);
+  for (std::uint64_t seed = 1; seed <= 3; ++seed) {
+    const std::uint64_t all = operations_of(seed, Durability::relaxed);
+    for (std::uint64_t at = 1; at <= all; ++at) lose_power(seed, at, Durability::relaxed);
   }
   log::set_level(log::Level::info);
 }
