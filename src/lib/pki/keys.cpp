@@ -26,6 +26,25 @@ Result<void> check_key_type(const EVP_PKEY* key) {
   return invalid("unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits");
 }
 
+// A key file has no checksum, and holds both halves, so most damage leaves it readable.
+// EVP_PKEY_pairwise_check() would test an RSA key's primes, which takes seconds on a small board.
+Result<void> check_halves_match(EVP_PKEY* key) {
+  constexpr std::string_view kText = "skiff key check";
+  const MdCtxPtr signer(EVP_MD_CTX_new()), verifier(EVP_MD_CTX_new());
+  ensure_openssl(signer && verifier, "allocate");
+  auto size = static_cast<std::size_t>(EVP_PKEY_get_size(key));
+  std::string signature(size, '\0');
+  const bool match =
+      EVP_DigestSignInit(signer.get(), nullptr, EVP_sha256(), nullptr, key) == 1 &&
+      EVP_DigestSign(signer.get(), writable_octets(signature), &size, octets(kText),
+                     kText.size()) == 1 &&
+      EVP_DigestVerifyInit(verifier.get(), nullptr, EVP_sha256(), nullptr, key) == 1 &&
+      EVP_DigestVerify(verifier.get(), octets(signature), size, octets(kText), kText.size()) == 1;
+  ERR_clear_error();
+  if (match) return {};
+  return invalid("the key is damaged: its private and public parts do not match");
+}
+
 }  // namespace
 
 void init_openssl() {
@@ -140,6 +159,7 @@ Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
   ERR_clear_error();
   if (!key) return Error{Code::invalid, "not an unencrypted PEM private key"};
   SKIFF_CHECK(check_key_type(key.get()));
+  SKIFF_CHECK(check_halves_match(key.get()));
   return PrivateKey(std::make_shared<const Impl>(Impl{std::move(key)}));
 }
 
