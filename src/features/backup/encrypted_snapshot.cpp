@@ -13,10 +13,12 @@
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/age.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/membership/encryption.hpp"
+#include "skiff/storage/store/cluster_version.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -110,28 +112,36 @@ class Writer {
   Result<void> write_result_;
 };
 
+// Reads a file that a start does not need, such as a certificate that it can issue again.
+Result<std::string> read_replaceable(const fs::path& path) {
+  const auto has = [&](const char* extension) {
+    std::error_code ec;
+    return fs::exists(fs::path(path).replace_extension(extension), ec);
+  };
+  if (has(".crt") && has(".key")) SKIFF_CHECK(pki::load_key_pair(path.parent_path(), path.stem()));
+  return files::read(path, kMaxKeyFileBytes);
+}
+
 Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
-  std::error_code ec;
-  std::vector<std::string> names;
-  for (const auto& entry : fs::directory_iterator(keys.directory, ec)) {
-    const std::string name = entry.path().filename();
+  membership::PkiFiles all = keys.cluster;
+  if (!keys.encryption.empty()) all.emplace(kEncryptionKeys, keys.encryption);
+  for (const std::string& name : files::list_or_empty(keys.directory)) {
+    const fs::path path = fs::path(keys.directory) / name;
     // Left by an interrupted write.
     const bool partial = name.ends_with(".new") || name.starts_with('.');
-    if (entry.is_regular_file() && !partial && name != kEncryptionKeys) names.push_back(name);
+    std::error_code ec;
+    if (partial || !fs::is_regular_file(path, ec)) continue;
+    if (name == kEncryptionKeys || membership::ClusterPki::includes(name)) continue;
+    if (const Result<std::string> text = read_replaceable(path)) {
+      all.emplace(name, *text);
+    } else {
+      log::warn("backup", "omitting a file that a restore does not need",
+                {{"file", name}, {"error", text.error()}});
+    }
   }
-  if (ec) return errno_error(ec.value(), "failed to read the cluster's keys in " + keys.directory);
-  if (std::find(names.begin(), names.end(), "ca.key") == names.end()) {
-    return Error{
-        Code::not_found,
-        keys.directory + " does not contain the cluster's keys; run this command on the server"};
-  }
-  std::sort(names.begin(), names.end());
-  for (const std::string& name : names) {
-    SKIFF_TRY(const std::string text, files::read(keys.directory + "/" + name));
+  for (const auto& [name, text] : all)
     SKIFF_CHECK(writer.add(std::string(kKeysPrefix) + name, text, time));
-  }
-  if (keys.encryption.empty()) return {};
-  return writer.add(std::string(kKeysPrefix) + std::string(kEncryptionKeys), keys.encryption, time);
+  return {};
 }
 
 Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
@@ -220,7 +230,7 @@ class Reader {
 
   // Without a directory, run() writes the state to `fd`.
   void copy_state_to(int fd) noexcept { state_fd_ = fd; }
-  const std::string& root_keys() const noexcept { return root_keys_; }
+  const std::optional<std::string>& root_keys() const noexcept { return root_keys_; }
 
   Result<EncryptedSnapshot> run() {
     SKIFF_CHECK(source_.check_open());
@@ -242,6 +252,10 @@ class Reader {
       if (rest.empty()) break;
     }
     if (out_.info.format != kFormat || !has_snapshot_) return malformed_error();
+    if (const Result<void> usable = check_keys(); !usable) {
+      return invalid(
+          fmt::format("a server would not start from {}: {}", path_, usable.error().message));
+    }
     out_.info.path = path_;
     out_.info.bytes = source_.bytes();
     return std::move(out_);
@@ -252,6 +266,16 @@ class Reader {
     return invalid(path_ + " was decrypted, but is not a snapshot that this version can read");
   }
   Error read_error() const { return source_.failure() ? *source_.failure() : malformed_error(); }
+
+  Result<void> check_keys() const {
+    SKIFF_TRY(const auto cluster, membership::ClusterPki::parse(cluster_files_, "pki"));
+    if (!out_.info.cluster.empty() && out_.info.cluster != cluster.permanent_id) {
+      return invalid("pki/cluster-id does not match the saved state");
+    }
+    if (root_keys_)
+      SKIFF_CHECK(annotate(pki::EncryptionKeys::parse(*root_keys_), "pki/encryption.keys"));
+    return {};
+  }
 
   Result<void> extract_entry(archive_entry* entry) {
     const char* raw = archive_entry_pathname(entry);
@@ -266,7 +290,9 @@ class Reader {
       return read_error();
     }
     if (name == kMetadataEntry) return read_metadata(text);
-    if (name.substr(kKeysPrefix.size()) == kEncryptionKeys) root_keys_ = text;
+    const std::string file = name.substr(kKeysPrefix.size());
+    if (file == kEncryptionKeys) root_keys_ = text;
+    if (membership::ClusterPki::includes(file)) cluster_files_[file] = text;
     return directory_.empty() ? Result<void>()
                               : files::write_private(directory_ + "/" + name, text);
   }
@@ -303,18 +329,43 @@ class Reader {
   EncryptedSnapshot out_;
   bool has_snapshot_ = false;
   int state_fd_ = -1;
-  std::string root_keys_;
+  std::optional<std::string> root_keys_;
+  membership::PkiFiles cluster_files_;
 };
 
 Result<SnapshotInfo> verify_with_keys(const std::string& path, const std::string& root_keys) {
   SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
-  return verify_snapshot(path, membership::Encryption::decryptor(keys, "the snapshot's key file"));
+  return verify_snapshot(path, membership::Encryption::decryptor(keys, "pki/encryption.keys"));
 }
 
 }  // namespace
 
 Result<SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor) {
-  return store::load_snapshot(path, {"", std::move(encryptor)}, [](const store::Record&) {});
+  ClusterVersion version = kFirstClusterVersion;
+  const auto each = [&](const store::Record& record) {
+    if (record.item->key != store::kClusterVersionKey) return;
+    version = parse_integer<ClusterVersion>(record.item->value).value_or(0);
+  };
+  SKIFF_TRY(SnapshotInfo info, store::load_snapshot(path, {"", std::move(encryptor)}, each));
+  SKIFF_CHECK(ClusterVersions::supported().check(version));
+  return info;
+}
+
+Result<void> check_local_keys(const std::string& data_dir) {
+  SKIFF_TRY(const auto stored, membership::ClusterPki::read(data_dir + "/pki"));
+  if (stored.empty()) return {};
+  const auto loaded = membership::ClusterPki::parse(stored, data_dir + "/pki");
+  if (loaded) return {};
+  return invalid(
+      fmt::format("{}; the snapshot has no keys, so repair this file first: see "
+                  "docs/guides/backup-and-restore.md",
+                  loaded.error().message));
+}
+
+Error missing_root_keys() {
+  return bad_request(
+      "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
+      "the original server");
 }
 
 Result<SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
@@ -325,8 +376,9 @@ Result<SnapshotInfo> verify_encrypted(const std::string& path, const std::string
   reader.copy_state_to(memory.get());
   SKIFF_TRY(const EncryptedSnapshot opened, reader.run());
   const std::string state = fmt::format("/proc/self/fd/{}", memory.get());
-  SKIFF_CHECK(reader.root_keys().empty() ? verify_snapshot(state, std::move(encryptor))
-                                         : verify_with_keys(state, reader.root_keys()));
+  if (!reader.root_keys() && !encryptor) return missing_root_keys();
+  SKIFF_CHECK(reader.root_keys() ? verify_with_keys(state, *reader.root_keys())
+                                 : verify_snapshot(state, std::move(encryptor)));
   return opened.info;
 }
 

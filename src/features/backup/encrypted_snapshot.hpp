@@ -11,13 +11,15 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/random.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/storage/store/data_keys.hpp"
 #include "skiff/storage/store/snapshot.hpp"
 
 namespace skiff::backup {
 
 struct ClusterKeys {
-  std::string directory;  // DATA_DIR/pki
+  membership::PkiFiles cluster;  // ClusterPki::contents
+  std::string directory;         // DATA_DIR/pki, for the other files
   // The root keys, as in pki/encryption.keys; "" if they are deliberately kept
   // elsewhere.
   std::string encryption;
@@ -28,11 +30,19 @@ struct ClusterKeys {
 // block.
 bool is_encrypted(const std::string& path);
 
-// Verifies a snapshot without a passphrase, and decrypts every value. `encryptor` may be null.
+// Verifies a snapshot without a passphrase, decrypts every value, and checks that this release
+// supports its cluster version. `encryptor` may be null.
 Result<store::SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor);
-// The same for an encrypted snapshot, in memory. Uses `encryptor` if it includes no root keys.
+// The same for an encrypted snapshot, in memory. If it includes no root keys, it needs
+// `encryptor`, which has those that the user keeps elsewhere.
 Result<store::SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
                                              store::EncryptorPtr encryptor);
+
+// For a snapshot without keys: fails if a server would not start with those in `data_dir`. If there
+// are none, it creates them.
+Result<void> check_local_keys(const std::string& data_dir);
+// The error for an encrypted snapshot without root keys, if the user supplies none.
+Error missing_root_keys();
 
 // Encrypts `snapshot` together with `keys` into `path`, which appears only after it was read back
 // and verified.
@@ -45,7 +55,7 @@ struct EncryptedSnapshot {
   api::Value settings;
 };
 // Verifies the whole file. Fails with unauthorized for a wrong passphrase, and with invalid if it
-// is truncated, modified or not a snapshot.
+// is truncated, modified or not a snapshot, or if a server would not start with its keys.
 Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase);
 // Verifies and extracts the file into `directory`, which may hold partial output after a failure.
 Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,

@@ -19,8 +19,8 @@
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/encryption.hpp"
-#include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
@@ -76,7 +76,10 @@ Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& 
   }
   const auto own = membership::read_permanent_id(r.data_dir + "/pki");
   const bool other = own && !info.cluster.empty() && *own != info.cluster;
-  if (other && !r.force) {
+  // The file cluster-id may be what the restore is meant to repair.
+  const auto ca = pki::Certificate::from_pem(files::read_or_empty(r.data_dir + "/pki/ca.crt"));
+  const bool same_ca = ca && ca->fingerprint() == info.cluster;
+  if (other && !same_ca && !r.force) {
     return bad_request(r.path + " belongs to a different cluster than " + r.data_dir +
                        "; use --force to restore it anyway");
   }
@@ -157,6 +160,7 @@ Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::
   out.snapshot = file;
   if (!is_encrypted(file)) {
     SKIFF_TRY(out.info, store::check_snapshot(file));
+    SKIFF_CHECK(check_local_keys(r.data_dir));
     return out;
   }
   SKIFF_TRY(const std::string passphrase, r.passphrase_file.empty()
@@ -192,11 +196,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
     fs::remove(staged->origin(), ec);  // the keys are now stored elsewhere
     return Encryptors{decryptor, (*local)->encryptor()};
   }
-  if (bundled.size() == 0) {
-    return bad_request(
-        "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
-        "the original server");
-  }
+  if (bundled.size() == 0) return missing_root_keys();
   // Later snapshots need this machine's later root keys, and a replaced key must not return.
   const bool is_newer = present.contains(bundled.ids().front());
   SKIFF_CHECK(staged->add_root_keys(is_newer ? present : present.with(bundled)));
@@ -269,13 +269,15 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   const ScopeExit remove_if_empty([&] {
     if (is_new) ::rmdir(r.data_dir.c_str());
   });
-  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
   SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, stage.path()));
   SKIFF_CO_TRY(const VerifiedSnapshot verified, decrypt_and_verify(r, file, stage.path()));
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
+  SKIFF_CO_CHECK(verify_snapshot(verified.snapshot, encryptors.for_snapshot));
+  // Opening the database changes its files, so all checks come first.
+  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   SKIFF_CO_TRY(ClusterState loaded,
                read_snapshot(verified.snapshot, {.encryptor = encryptors.for_snapshot}));
   const std::string staged_database = stage.path() + "/state.db";

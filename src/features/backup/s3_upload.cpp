@@ -5,6 +5,7 @@
 
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/created_files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup {
@@ -12,6 +13,9 @@ namespace {
 
 constexpr Duration kInitialDelay = 1min;
 constexpr Duration kMaxDelay = 1h;
+// The list of uploads has a second entry with this suffix for each verified one. Release 0.1.0
+// uploaded snapshots without checking their keys.
+constexpr const char* kVerifiedSuffix = ".verified";
 
 // Plans among this server's own snapshots, and records the uploads before they begin. Blocks.
 Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
@@ -23,8 +27,25 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
                 [&](const auto& name) { return std::ranges::count(created, name) == 0; });
   std::erase_if(remote_names,
                 [&](const auto& name) { return std::ranges::count(uploaded, name) == 0; });
-  UploadPlan plan = plan_uploads(local_names, remote_names, options.owner, options.keep);
+  std::vector<std::string> marks;
+  Result<void> newest;  // an upload that lacks the newest snapshot has failed
+  const auto is_verified = [&](const std::string& name) {
+    if (!contains(remote_names, name) || !contains(uploaded, name + kVerifiedSuffix)) {
+      if (!contains(local_names, name)) return false;
+      if (const Result<void> usable = options.recheck(options.directory + "/" + name); !usable) {
+        log::warn("backup", "not uploading a snapshot", {{"error", usable.error()}});
+        if (name == local_names.back()) newest = usable;
+        return false;
+      }
+    }
+    marks.push_back(name + kVerifiedSuffix);
+    return true;
+  };
+  UploadPlan plan =
+      plan_uploads(local_names, remote_names, options.owner, options.keep, is_verified);
+  SKIFF_CHECK(newest);
   remote_names.insert(remote_names.end(), plan.send.begin(), plan.send.end());
+  remote_names.insert(remote_names.end(), marks.begin(), marks.end());
   if (remote_names != uploaded) SKIFF_CHECK(files::write_created(options.uploaded, remote_names));
   return plan;
 }
@@ -33,7 +54,8 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
 
 UploadPlan plan_uploads(const std::vector<std::string>& local_names,
                         const std::vector<std::string>& remote_names, const std::string& owner,
-                        std::size_t keep) {
+                        std::size_t keep,
+                        const std::function<bool(const std::string& name)>& is_verified) {
   const auto own = [&](const std::vector<std::string>& names) {
     std::set<std::string> out;
     for (const std::string& name : names) {
@@ -47,11 +69,14 @@ UploadPlan plan_uploads(const std::vector<std::string>& local_names,
   std::set<std::string> all = remote;
   all.insert(local.begin(), local.end());
   UploadPlan plan;
-  std::size_t left = all.size();
-  for (const std::string& name : all) {
-    const bool retained = left-- <= keep;
-    if (retained && !remote.contains(name)) plan.send.push_back(name);
-    if (!retained && remote.contains(name)) plan.remove.push_back(name);
+  std::size_t verified = 0;
+  for (auto name = all.rbegin(); name != all.rend(); ++name) {
+    if (verified == keep) {
+      if (remote.contains(*name)) plan.remove.insert(plan.remove.begin(), *name);
+    } else if (is_verified(*name)) {
+      ++verified;
+      if (!remote.contains(*name)) plan.send.insert(plan.send.begin(), *name);
+    }
   }
   return plan;
 }

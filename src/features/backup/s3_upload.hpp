@@ -15,11 +15,12 @@ struct UploadPlan {
   std::vector<std::string> send;    // local files to upload, oldest first
   std::vector<std::string> remove;  // objects to delete
 };
-// Plans to have the newest `keep` snapshots in the bucket. Ignores other owners' snapshots and
-// other files. Pure.
+// Plans to have the newest `keep` verified snapshots in the bucket, and none that is older. Ignores
+// other owners' snapshots and other files. Calls `is_verified` at most once for each name.
 UploadPlan plan_uploads(const std::vector<std::string>& local_names,
                         const std::vector<std::string>& remote_names, const std::string& owner,
-                        std::size_t keep);
+                        std::size_t keep,
+                        const std::function<bool(const std::string& name)>& is_verified);
 
 // Returns a folder's key prefix: "" or "FOLDER/".
 std::string folder_prefix(const s3::ObjectUrl& location);
@@ -35,6 +36,7 @@ class SnapshotUploader {
     std::string uploaded;
     std::string owner;
     std::size_t keep = 5;
+    std::function<Result<void>(const std::string& path)> recheck;  // as the scheduler's
   };
   // `on_result` receives each attempt's error, or "" on success.
   SnapshotUploader(Env env, s3::Settings settings, Options options,

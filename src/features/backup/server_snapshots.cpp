@@ -10,6 +10,30 @@ namespace {
 constexpr const char* kLocal = "directory";
 constexpr const char* kRemote = "s3";
 
+// The state in an encrypted snapshot was verified when it was written, and the encryption detects
+// later damage, so it is not loaded into memory again.
+Result<void> recheck_snapshot(const std::string& passphrase_file,
+                              const store::EncryptorPtr& encryptor, const std::string& path) {
+  if (!path.ends_with(kEncryptedSuffix)) {
+    SKIFF_CHECK(verify_snapshot(path, encryptor));
+    return {};
+  }
+  if (passphrase_file.empty()) return bad_request(path + " needs a passphrase");
+  SKIFF_TRY(const std::string passphrase, read_passphrase(passphrase_file, false));
+  SKIFF_CHECK(check_encrypted(path, passphrase));
+  return {};
+}
+
+LocalKeys stored_keys(const std::string& data_dir, const membership::Encryption& encryption) {
+  using membership::Encryption;
+  // The user's keys may come from a command or a pipe, which a listing must not read.
+  if (encryption.source() != Encryption::Source::generated)
+    return {encryption.encryptor(), true, check_local_keys(data_dir)};
+  const auto roots = encryption.read_root_keys();
+  if (!roots) return {encryption.encryptor(), false, roots.error()};
+  return {Encryption::decryptor(*roots, encryption.origin()), false, check_local_keys(data_dir)};
+}
+
 SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeOptions& options,
                                                     const SnapshotSettings& settings,
                                                     const membership::Identity& identity,
@@ -21,9 +45,12 @@ SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeO
   o.every = settings.interval;
   o.keep = static_cast<std::size_t>(settings.retention);
   const std::string& file = settings.targets.passphrase_file;
+  o.recheck = std::bind_front(recheck_snapshot, file, o.encryptor);
+  o.local_keys = std::bind_front(stored_keys, options.data_dir, encryption);
   if (file.empty()) return o;
   o.owner = snapshot_owner(options.node_name, identity.permanent_id);
-  const ClusterKeys keys{options.data_dir + "/pki", "", options.shared_settings()};
+  const ClusterKeys keys{identity.cluster_pki->contents, options.data_dir + "/pki", "",
+                         options.shared_settings()};
   // The file is read each time: a new passphrase counts from the next snapshot on.
   o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
                                              const std::string& encrypted) -> Result<void> {
@@ -62,6 +89,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   upload.created = scheduler.created;
   upload.uploaded = options.data_dir + "/uploaded-snapshots";
   upload.owner = scheduler.owner;
+  upload.recheck = scheduler.recheck;
   std::unique_ptr<ServerSnapshots> out(
       new ServerSnapshots(env, options, std::move(scheduler), std::move(save), store));
   ServerSnapshots* self = out.get();

@@ -17,14 +17,26 @@
 
 namespace skiff::backup {
 
+// What a restore on this machine has besides a snapshot.
+struct LocalKeys {
+  store::EncryptorPtr encryptor = {};  // the root keys; may be null
+  bool user_supplied = false;  // they are from --encryption-keys or --encryption-keys-command
+  Result<void> usable = {};    // see check_local_keys()
+};
+
 struct SnapshotSchedulerOptions {
   std::string directory;
   std::string created;   // file outside it that lists what was created there (created_files.hpp)
   Duration every{};      // 0: only on demand
-  std::size_t keep = 5;  // number to retain; pruned after a newer one is verified
+  std::size_t keep = 5;  // number of verified snapshots to retain
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
   // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
+  // Verifies a retained snapshot again, before it displaces an older one. Blocks. Required.
+  std::function<Result<void>(const std::string& path)> recheck;
+  // Returns the keys that a restore would find now, for report(). Blocks, and may outlive the
+  // scheduler. Required.
+  std::function<LocalKeys()> local_keys;
   std::string owner;              // SnapshotName::owner of encrypted snapshots
   store::EncryptorPtr encryptor;  // verifies snapshots; may be null
   // Store::barrier(), if set. It precedes each retained snapshot, because a restore takes the
@@ -79,7 +91,7 @@ std::vector<std::string> list_snapshots(const std::string& directory);
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
                                                       const std::string& passphrase,
-                                                      const store::EncryptorPtr& encryptor);
+                                                      const LocalKeys& keys);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.

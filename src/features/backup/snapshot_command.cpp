@@ -26,8 +26,8 @@
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/encryption.hpp"
-#include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/raft/raft.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
@@ -140,6 +140,9 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments arguments) {
 Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   ClusterKeys out;
   out.directory = arguments.data_dir + "/pki";
+  SKIFF_CO_TRY(const auto cluster, annotate(membership::ClusterPki::load(out.directory),
+                                            "failed to read the cluster's keys"));
+  out.cluster = cluster.contents;
   const auto client = co_await cmdutil::make_client(env, arguments.cluster);
   Result<cmdutil::EncryptionStatus> encryption = Error{Code::unavailable, ""};
   if (client)
@@ -148,6 +151,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   if (!encryption && encryption.error().code == Code::unavailable) {
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, arguments.encryption()));
     out.encryption = opened->keys_for_snapshot();
+    if (opened->root_keys().size() == 0) co_return invalid(opened->origin() + " is missing");
     co_return out;
   }
   if (!encryption) co_return encryption.error();
@@ -157,6 +161,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
       path.erase(0, std::strlen(cmdutil::kHostRoot));
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
+    SKIFF_CO_CHECK(annotate(pki::EncryptionKeys::parse(out.encryption), path));
   }
   const auto ca_info =
       co_await cmdutil::get_record<joining::ServerInfo>(client->get(), "/skiff/v1/ca");
@@ -233,6 +238,12 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
   if (arguments.local) print_out("it has no volumes or images; skiff save includes those\n");
+  if (!cmdutil::path_exists(arguments.data_dir + "/state.db")) co_return Result<void>();
+  // A user who has only the kubeconfig cannot read the keys.
+  if (const Result<void> usable = check_local_keys(arguments.data_dir);
+      !usable && usable.error().code == Code::invalid) {
+    print_err("warning: {}\n", usable.error().message);
+  }
   co_return Result<void>();
 }
 
@@ -275,17 +286,21 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
   co_return Result<void>();
 }
 
-// Returns the root keys that a restore with the same flags would have.
-Result<store::EncryptorPtr> find_decryptor(Env env, SnapshotArguments arguments) {
+// Returns the keys that a restore with the same flags would have.
+Result<LocalKeys> find_local_keys(Env env, SnapshotArguments arguments) {
   const auto target = arguments.cluster.select_data_dir();
   arguments.data_dir = target ? target->data_dir : ".";
   const auto encryption = membership::Encryption::open(env, arguments.encryption());
   const bool own_keys =
       !arguments.encryption_keys.empty() || !arguments.encryption_keys_command.empty();
   if (own_keys && !encryption) return encryption.error();
-  if (encryption && (own_keys || target)) return (*encryption)->encryptor();
-  // Encrypted snapshots include their keys, so the listing is still of use.
-  return membership::Encryption::decryptor({}, "the files that this user can read");
+  // Encrypted snapshots include their keys, so the listing is of use without any.
+  LocalKeys out{membership::Encryption::decryptor({}, "the files that this user can read"),
+                own_keys};
+  if (encryption && (own_keys || target)) out.encryptor = (*encryption)->encryptor();
+  if (target && !cmdutil::path_exists(target->data_dir + "/agent.json"))
+    out.usable = encryption ? check_local_keys(target->data_dir) : encryption.error();
+  return out;
 }
 
 Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
@@ -296,8 +311,8 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
     if (!arguments.passphrase_file.empty()) {
       SKIFF_CO_TRY(passphrase, read_passphrase(arguments.passphrase_file, false));
     }
-    SKIFF_CO_TRY(const auto decryptor, find_decryptor(env, arguments));
-    SKIFF_CO_TRY(const auto items, describe_snapshots(arguments.path, passphrase, decryptor));
+    SKIFF_CO_TRY(const LocalKeys keys, find_local_keys(env, arguments));
+    SKIFF_CO_TRY(const auto items, describe_snapshots(arguments.path, passphrase, keys));
     print_list(items, arguments.output);
     co_return Result<void>();
   }

@@ -46,7 +46,8 @@ Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
   return files::write_created(options.created, {present.begin(), present.end()});
 }
 
-// Deletes this server's snapshots beyond `keep`, now that the newest is verified.
+// Deletes this server's snapshots that are older than `keep` verified ones, of which `newest` is
+// one. Up to `keep` that fail stay too, because they may only need an earlier passphrase or key.
 Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std::string& newest) {
   SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
   std::vector<std::string> own;
@@ -54,17 +55,29 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
   for (const std::string& name : created) {
     (SnapshotName::parse(name) && name != newest ? own : kept).push_back(name);
   }
-  std::ranges::sort(own);
-  for (std::size_t i = 0; i < own.size(); ++i) {
+  if (own.size() < options.keep) return {};
+  std::ranges::sort(own, std::greater());
+  std::size_t verified = 1, failed = 0;
+  const auto is_retained = [&](const std::string& path) {
+    if (verified == options.keep) return false;
+    const Result<void> usable = options.recheck(path);
+    if (usable) {
+      ++verified;
+      return true;
+    }
+    log::warn("backup", "a retained snapshot failed verification", {{"error", usable.error()}});
+    return ++failed <= options.keep;
+  };
+  for (const std::string& name : own) {
+    const std::string path = options.directory + "/" + name;
     std::error_code ec;
-    const bool old = i + options.keep <= own.size();
-    if (!old || !fs::remove(fs::path(options.directory) / own[i], ec)) kept.push_back(own[i]);
+    if (is_retained(path) || !fs::remove(path, ec)) kept.push_back(name);
   }
   return files::write_created(options.created, kept);
 }
 
 SnapshotEntry describe_file(const fs::path& path, const std::string& passphrase,
-                            const store::EncryptorPtr& encryptor) {
+                            const LocalKeys& keys) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
   SnapshotEntry row{.file = name, .encrypted = encrypted};
@@ -76,8 +89,10 @@ SnapshotEntry describe_file(const fs::path& path, const std::string& passphrase,
     if (parsed) row.time = format_time(parsed->time);
     return row;
   }
-  const Result<SnapshotInfo> info =
-      encrypted ? verify_encrypted(path, passphrase, encryptor) : verify_snapshot(path, encryptor);
+  Result<SnapshotInfo> info =
+      encrypted ? verify_encrypted(path, passphrase, keys.user_supplied ? keys.encryptor : nullptr)
+                : verify_snapshot(path, keys.encryptor);
+  if (info && !encrypted && !keys.usable) info = keys.usable.error();
   if (!info)
     return {.file = name, .encrypted = encrypted, .whole = false, .problem = info.error().message};
   return {name,
@@ -100,7 +115,7 @@ std::vector<std::string> list_snapshots(const std::string& directory) {
 
 Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
                                                       const std::string& passphrase,
-                                                      const store::EncryptorPtr& encryptor) {
+                                                      const LocalKeys& keys) {
   std::error_code ec;
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
@@ -112,7 +127,7 @@ Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directo
   std::sort(names.begin(), names.end());
   std::vector<SnapshotEntry> list;
   for (const std::string& name : names) {
-    list.push_back(describe_file(fs::path(directory) / name, passphrase, encryptor));
+    list.push_back(describe_file(fs::path(directory) / name, passphrase, keys));
   }
   return list;
 }
@@ -210,10 +225,10 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
 Task<Result<SnapshotReport>> SnapshotScheduler::report() {
   const std::string directory = options_.directory;
   using Entries = std::vector<SnapshotEntry>;
-  std::function<Result<Entries>()> list_files =
-      [directory, encryptor = options_.encryptor]() -> Result<Entries> {
+  std::function<Result<Entries>()> list_files = [directory,
+                                                 keys = options_.local_keys]() -> Result<Entries> {
     if (!cmdutil::path_exists(directory)) return Entries();
-    return describe_snapshots(directory, "", encryptor);
+    return describe_snapshots(directory, "", keys());
   };
   SKIFF_CO_TRY(Entries items,
                co_await listings_.run(directory, kListingTimeout, std::move(list_files)));

@@ -98,6 +98,11 @@ void check_server(const cmdutil::ClusterStatus& server, Health& out) {
   for (const auto& warning : server.warnings) {
     out.warnings.push_back({warning.what, warning.advice});
   }
+  for (const auto& problem : server.key_troubles) {
+    out.warnings.push_back({problem,
+                            "unless you are rotating this key, restore the file before the server "
+                            "restarts: see docs/guides/backup-and-restore.md"});
+  }
   for (const auto& failure : server.snapshot_troubles) {
     out.warnings.push_back(
         {failure, "the server retries automatically; skiff snapshot ls lists existing snapshots"});

@@ -7,8 +7,9 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/integrity.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/membership/trust.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -51,9 +52,12 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
 // Each server has its own front proxy CA and publishes it at startup, so it can be replaced.
 Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env,
                                                            const std::string& directory) {
-  const auto load = [&] {
-    return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
-                                                "front-proxy-ca", "skiff-front-proxy-ca");
+  const auto load = [&]() -> Result<CertificateAuthority> {
+    SKIFF_TRY(auto ca,
+              CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
+                                                   "front-proxy-ca", "skiff-front-proxy-ca"));
+    SKIFF_CHECK(pki::check_undamaged(ca.certificate()));
+    return ca;
   };
   Result<CertificateAuthority> stored = load();
   if (stored) return stored;
@@ -103,18 +107,6 @@ LeafOptions server_leaf(const daemon::NodeOptions& node, const CertificateOption
   return leaf;
 }
 
-Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
-  Result<std::string> stored = files::read(path);
-  if (stored) {
-    SKIFF_CHECK(annotate(pki::PrivateKey::from_pem(*stored), path));
-    return stored;
-  }
-  if (stored.error().code != Code::not_found) return stored.error();
-  const std::string pem = pki::PrivateKey::generate(*env.random).to_pem();
-  SKIFF_CHECK(files::write_private(path, pem));
-  return pem;
-}
-
 Result<void> load_provided(const ProvidedIdentity& provided, Identity& identity) {
   if (!provided.certificate.empty()) {
     SKIFF_TRY(identity.server.certificate_pem, files::read(provided.certificate));
@@ -130,26 +122,23 @@ Result<void> load_provided(const ProvidedIdentity& provided, Identity& identity)
   return {};
 }
 
-}  // namespace
-
-Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptions& node,
-                                         const CertificateOptions& options) {
+Result<Identity> identity_from(const std::shared_ptr<const ClusterPki>& cluster, const Env& env,
+                               const daemon::NodeOptions& node, const CertificateOptions& options) {
   const std::string directory = node.data_dir + "/pki";
-  SKIFF_TRY(
-      const CertificateAuthority ca,
-      CertificateAuthority::load_or_create(*env.clock, *env.random, directory, "ca", "skiff-ca"));
+  const CertificateAuthority& ca = cluster->ca;
   Identity out;
-  SKIFF_TRY(const Trust trust, load_trust(directory));
-  out.ca_pem = trust.ca_pem;
-  out.published_ca_pem = trust.published_ca_pem;
-  out.other_service_account_keys = trust.service_account_keys;
-  SKIFF_TRY(out.permanent_id, load_or_create_permanent_id(directory));
+  out.cluster_pki = cluster;
+  out.ca_pem = cluster->ca_pem;
+  out.published_ca_pem = cluster->published_ca_pem;
+  out.service_account_key_pem = cluster->contents.at("service-account.key");
+  out.other_service_account_keys = cluster->service_account_keys;
+  out.permanent_id = cluster->permanent_id;
   out.client_ca_pem = out.ca_pem;
   out.cluster_id = ca.certificate().fingerprint();
   std::map<std::string, KeyPair> issued;
   SKIFF_TRY(out.server,
             load_or_issue(env, ca, directory, "server", server_leaf(node, options), issued));
-  out.server.certificate_pem += trust.cross_certificates_pem;
+  out.server.certificate_pem += cluster->cross_certificates_pem;
   SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
                                      client_leaf("system:admin", {"system:masters"}), issued));
   SKIFF_TRY(out.kubelet_client,
@@ -174,8 +163,6 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptio
   if (const Result<void> saved = pki::save_replaceable_key_pairs(directory, issued); !saved) {
     log::error("membership", "failed to save a certificate", {{"error", saved.error()}});
   }
-  SKIFF_TRY(out.service_account_key_pem,
-            load_or_create_key(env, directory + "/service-account.key"));
   out.renew_at = WallTime::max();
   for (const KeyPair* pair :
        {&out.server, &out.admin, &out.kubelet_client, &out.peer, &out.front_proxy, &out.kubelet}) {
@@ -186,15 +173,24 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptio
   return out;
 }
 
+}  // namespace
+
+Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptions& node,
+                                         const CertificateOptions& options) {
+  SKIFF_TRY(auto cluster,
+            ClusterPki::load_or_create(*env.clock, *env.random, node.data_dir + "/pki"));
+  return identity_from(std::make_shared<const ClusterPki>(std::move(cluster)), env, node, options);
+}
+
 Task<void> rotate_identity(Env env, daemon::NodeOptions node, CertificateOptions options,
-                           WallTime renew_at, std::function<void(const Identity&)> renewed) {
+                           Identity current, std::function<void(const Identity&)> renewed) {
   constexpr Duration kRetryDelay = 10min;
   joining::count_renewal_errors(env, 0);
-  for (;;) {
+  for (WallTime renew_at = current.renew_at;;) {
     co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
-    const Result<Identity> fresh =
-        co_await env.blocking->run([&] { return load_or_create_identity(env, node, options); });
+    const Result<Identity> fresh = co_await env.blocking->run(
+        [&] { return identity_from(current.cluster_pki, env, node, options); });
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;

@@ -9,8 +9,8 @@
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/encryption.hpp"
-#include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/store/cluster_version.hpp"
 
 namespace skiff::membership {

@@ -16,10 +16,11 @@
 #include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/key_files.hpp"
 #include "skiff/program/membership/membership.hpp"
-#include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/format.hpp"
 
@@ -56,13 +57,17 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
   return out;
 }
 
-// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own.
-Task<void> compare_settings(Env env, std::string own_name, const membership::Identity* identity,
-                            cmdutil::ClusterStatus* status) {
+// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own,
+// and their problems with keys and snapshots.
+Task<void> check_peers(Env env, std::string own_name, const membership::Identity* identity,
+                       cmdutil::ClusterStatus* status) {
   for (const cmdutil::ServerStatus& server : status->servers) {
     if (server.name == own_name || !server.healthy) continue;
     const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
     if (!theirs || theirs->settings.is_null()) continue;
+    for (const std::string& problem : theirs->key_troubles) status->key_troubles.push_back(problem);
+    for (const std::string& failure : theirs->snapshot_troubles)
+      status->snapshot_troubles.push_back(fmt::format("server {}: {}", server.name, failure));
     const auto names = differing_settings(status->settings, theirs->settings);
     if (names.empty()) continue;
     status->warnings.push_back(
@@ -185,8 +190,9 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
   SKIFF_CO_CHECK(co_await membership_.admit(record));
-  SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
+  const membership::ClusterPki& cluster = *identity_.cluster_pki;
+  const pki::KeyPair ca{cluster.contents.at("ca.crt"), cluster.contents.at("ca.key")};
+  const api::Value trust = membership::export_trust_files(cluster);
   log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
   co_return api::encode_record(membership::JoinResponse{ca.certificate_pem, ca.key_pem,
                                                         identity_.service_account_key_pem,
@@ -217,8 +223,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
                         " any more: move pki out of its data directory and join with a token"};
   }
   SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
-  SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  SKIFF_CO_TRY(const auto authority, pki::CertificateAuthority::load(pair));
+  const pki::CertificateAuthority& authority = identity_.cluster_pki->ca;
   pki::LeafOptions leaf;
   leaf.subject = subject;
   leaf.client = true;
@@ -268,7 +273,13 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   cmdutil::ClusterStatus out = co_await servers(local);
   if (!local && membership_.shared()) co_await measure_readiness(&out);
   out.settings = common_settings(options_, feature_gates_, identity_);
-  if (!local) co_await compare_settings(env_, options_.node_name, &identity_, &out);
+  out.key_troubles = out.snapshot_troubles = {};  // they may be the leader's
+  const Result<void> keys = co_await membership::compare_key_files(
+      key_reads_, options_.data_dir, identity_, encryption_, registry_.store());
+  if (!keys)
+    out.key_troubles.push_back(
+        fmt::format("server {}: {}", options_.node_name, keys.error().message));
+  if (!local) co_await check_peers(env_, options_.node_name, &identity_, &out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(
         "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",

@@ -5,6 +5,7 @@
 #include "skiff/api/client/strand_client.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/joining/credentials.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 
 namespace skiff::server {
 
@@ -108,14 +109,7 @@ controllers::Options Leader::controller_options() const {
   }
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!scope_.controllers) o.additional.clear();
-  const auto pair = pki::load_key_pair(options_.data_dir + "/pki", "ca");
-  auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
-  if (authority) {
-    o.authority = std::move(*authority);
-  } else {
-    log::error("server", "failed to load the CA; certificate signing is disabled",
-               {{"error", authority.error()}});
-  }
+  if (identity_.cluster_pki) o.authority = identity_.cluster_pki->ca;  // a preview has none
   return o;
 }
 

@@ -318,10 +318,9 @@ class Server {
     supervise(env_, "encryption", api.tasks,
               [api](TaskGroup& group) { api.cluster.key_rotation().start(group); });
     supervise(env_, "certificates", tasks_, [this, api](TaskGroup& group) {
-      group.spawn("certificates",
-                  membership::rotate_identity(
-                      env_, node_, options_.certificates, datastore_.identity.renew_at,
-                      std::bind_front(&Server::apply_identity, this, &api.server)));
+      group.spawn("certificates", membership::rotate_identity(
+                                      env_, node_, options_.certificates, datastore_.identity,
+                                      std::bind_front(&Server::apply_identity, this, &api.server)));
     });
     if (datastore_.has_database()) {
       supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {

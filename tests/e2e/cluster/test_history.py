@@ -1,9 +1,7 @@
 """docs/guides/backup-and-restore.md and history-and-undo.md, as a new user would follow them."""
 import contextlib
 import json
-import os
 import pathlib
-import pty
 import re
 import select
 import signal
@@ -14,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from age import PASSPHRASE, age
 from api import ALL, Api, ApiError, objects
 from clusters import NO_NODE, store_revision, wait_for_status
 from common import SKIFF, TIMEOUT, run, wait_for
@@ -24,7 +23,6 @@ from s3_server import S3
 FLAGS = NO_NODE + "--https-port 6543 --bind-address 127.0.0.1 --snapshot-schedule 6h --snapshot-retention 2".split()
 WEB, SETTINGS, COUNTER = ("deployment", "web"), ("configmap", "settings"), "configmap/counter"
 MARLIN = "bWFybGlu"
-PASSPHRASE = "correct horse battery staple\n"
 REMOTE = "10.99.0.1"  # the API server refuses to proxy to loopback addresses
 CALLERS = """
 kind: List
@@ -413,21 +411,6 @@ def test_fork_starts_only_the_pods_that_do_not_fail(server, api):
         assert copy.get("pod", "a-failing")["status"]["phase"] == "Pending"
         done = server.skiff("fork", "--https-port", "7543", ok=False)
         assert "in use" in done.stderr and "running a copy" not in done.stdout
-
-
-def age(*args):
-    """Runs age, which takes passphrases from a terminal only."""
-    pid, terminal = pty.fork()
-    if pid == 0:
-        os.execvp("age", ["age", *args])
-    output = b""
-    with contextlib.suppress(OSError):  # it has ended
-        while True:
-            output += os.read(terminal, 1000)
-            if output.endswith(b": "):
-                os.write(terminal, PASSPHRASE.encode())
-                output = b""
-    assert os.waitpid(pid, 0)[1] == 0, output
 
 
 class TestEncryptedSnapshots:

@@ -172,6 +172,16 @@ def test_the_record_for_uninstall_is_on_disk_before_the_binary():
         assert f"<{synced}" in text_of("trace")
 
 
+def test_a_server_with_a_damaged_key_is_not_stopped_for_an_upgrade(api):
+    key = DATA / "pki/service-account.key"
+    intact = key.read_bytes()
+    key.write_bytes(bytes(len(intact)))
+    done = run(SKIFF, "install", ok=False)
+    key.write_bytes(intact)
+    assert "would not start again" in done.stderr and key.name in done.stderr
+    check_is_at_newer(api)
+
+
 def test_it_says_how_to_test_the_firewall(installed):
     assert "A host firewall can block pods; skiff status" in installed
     wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))

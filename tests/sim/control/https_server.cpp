@@ -50,7 +50,7 @@ HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
   api_.start(tasks);
   server_.listen().value();
   tasks.spawn("certificates",
-              membership::rotate_identity(env, options_, {}, identity_.renew_at,
+              membership::rotate_identity(env, options_, {}, identity_,
                                           [this](const auto& fresh) { adopt(fresh); }));
 }
 

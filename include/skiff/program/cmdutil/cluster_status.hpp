@@ -55,7 +55,7 @@ struct ClusterStatus {
   std::int64_t revision = 0, compacted = 0, longest_turn_ms = 0;
   api::Value settings;
   StatusWarnings warnings;
-  std::vector<std::string> snapshot_troubles;
+  std::vector<std::string> snapshot_troubles, key_troubles;
   std::map<std::string, std::string> tunnels;  // source addresses, by node
 
   void json_fields(api::JsonFields& f) {
@@ -79,6 +79,7 @@ struct ClusterStatus {
     f("settings", settings);
     f.omit_empty("warnings", warnings);
     f.omit_empty("snapshotTroubles", snapshot_troubles);
+    f.omit_empty("keyTroubles", key_troubles);
     f.omit_empty("tunnels", tunnels);
   }
 };

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
@@ -26,9 +27,13 @@ struct CertificateOptions {
   ProvidedIdentity provided = {};
 };
 
+struct ClusterPki;
+
 struct Identity {
+  // As loaded at startup. A running server uses this, because the files may be damaged later.
+  std::shared_ptr<const ClusterPki> cluster_pki;
   std::string ca_pem;            // the signing CA first, then the other trusted ones
-  std::string published_ca_pem;  // for kubeconfigs and pods; see Trust
+  std::string published_ca_pem;  // for kubeconfigs and pods; see ClusterPki
   std::string client_ca_pem;     // CAs trusted for client authentication
   pki::KeyPair server;           // the API server's
   pki::KeyPair admin;            // O=system:masters: the kubeconfig's user
@@ -56,6 +61,6 @@ Result<Identity> load_or_create_identity(const Env& env, const daemon::NodeOptio
 // Renews certificates well before they expire and passes the full set to the callback. Runs until
 // cancelled.
 Task<void> rotate_identity(Env env, daemon::NodeOptions node, CertificateOptions options,
-                           WallTime renew_at, std::function<void(const Identity&)> renewed);
+                           Identity current, std::function<void(const Identity&)> renewed);
 
 }  // namespace skiff::membership

@@ -18,6 +18,7 @@
 // All but the first three and the last are authorized by the API server, as non-resource URLs.
 #pragma once
 
+#include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/program/membership/key_rotation.hpp"
 #include "skiff/program/membership/membership.hpp"
 
@@ -67,6 +68,7 @@ class ClusterApi final : public http::Handler {
   membership::Encryption& encryption_;
   membership::ClusterMembership& membership_;
   membership::KeyRotation key_rotation_;
+  IsolatedCalls key_reads_{env_};
   std::function<Task<void>(api::Value*)> extend_status_;
   std::string other_cluster_;  // a warning for the status, until the following time
   TimePoint other_cluster_until_{};

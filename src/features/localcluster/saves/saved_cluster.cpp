@@ -25,14 +25,13 @@
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/lib/pki/certificate.hpp"
-#include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/key_files.hpp"
 #include "skiff/program/server/options.hpp"
 #include "squash_mount.hpp"
 
@@ -213,12 +212,9 @@ Result<sys::Transfer> database_files(const sys::TreeEntry& entry) {
   return sys::Transfer::skip;
 }
 
-bool has_usable_keys(const std::string& directory) {
-  const auto authority = pki::load_key_pair(directory, "ca");
-  const auto signing = files::read(directory + "/service-account.key");
-  const auto encryption = files::read(directory + "/encryption.keys");
-  return authority && signing && pki::PrivateKey::from_pem(*signing) && encryption &&
-         pki::EncryptionKeys::parse(*encryption);
+bool has_usable_keys(const std::string& data_dir) {
+  return membership::check_key_files(data_dir) &&
+         cmdutil::path_exists(data_dir + "/pki/encryption.keys");
 }
 
 struct SaveRecord {
@@ -316,7 +312,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
 Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
                                                   const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
-  const bool keeps_keys = has_usable_keys(server_dir + "/pki");
+  const bool keeps_keys = has_usable_keys(server_dir);
   if (!keeps_keys) print_err("warning: the cluster's keys are damaged; creating new ones\n");
   const auto kept = [&](const sys::TreeEntry& entry) {
     const bool is_key =

@@ -25,7 +25,7 @@ void write(const std::string& path, const std::string& text) {
   std::ofstream(path, std::ios::binary | std::ios::trunc) << text;
 }
 
-Task<Result<store::SnapshotInfo>> save(Env env, std::string path) {
+Task<Result<store::SnapshotInfo>> save(Env env, std::string path, std::string cluster) {
   store::StoreOptions options;
   SKIFF_CO_TRY(const auto store,
                co_await store::Store::open(env, store::make_memory_log(), options));
@@ -36,7 +36,7 @@ Task<Result<store::SnapshotInfo>> save(Env env, std::string path) {
   ops.push_back(std::move(op));
   co_await store->commit(std::move(ops));
   store::SnapshotOptions how;
-  how.cluster = "0123456789abcdef";
+  how.cluster = cluster;
   auto saved = co_await store::save_snapshot(env, *store, std::move(path), how);
   (co_await store->close()).value();
   co_return saved;
@@ -44,11 +44,13 @@ Task<Result<store::SnapshotInfo>> save(Env env, std::string path) {
 
 struct Fixture {
   Fixture() {
-    fs::create_directory(dir.path + "/pki");
-    write(dir.path + "/pki/ca.key", "the authority's key");
+    const auto cluster =
+        membership::ClusterPki::load_or_create(loop.clock, random, dir.path + "/pki").value();
+    keys.cluster = cluster.contents;
+    write(dir.path + "/pki/ca.key", "damaged since");
     write(dir.path + "/pki/encryption.keys", "those of the disk");
     write(dir.path + "/pki/half.new", "cut");
-    info = test::finish(loop, save(loop.env, dir.path + "/plain")).value();
+    info = test::finish(loop, save(loop.env, dir.path + "/plain", cluster.permanent_id)).value();
     keys.directory = dir.path + "/pki";
     keys.encryption = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     keys.settings = api::Value::object({{"service-cidr", "10.99.0.0/16"}});
@@ -73,10 +75,10 @@ TEST_CASE("an encrypted snapshot contains the state and the keys") {
   REQUIRE(test::ok(opened));
   CHECK(opened->info.revision == b.info.revision);
   CHECK(opened->info.keys == 1);
-  CHECK(opened->info.cluster == "0123456789abcdef");
+  CHECK(opened->info.cluster + "\n" == b.keys.cluster["cluster-id"]);
   CHECK(opened->settings["service-cidr"].as_string() == "10.99.0.0/16");
   CHECK(read(out + "/state.snapshot") == read(b.info.path));
-  CHECK(read(out + "/pki/ca.key") == "the authority's key");
+  CHECK(read(out + "/pki/ca.key") == b.keys.cluster["ca.key"]);
   CHECK(read(out + "/pki/encryption.keys") == b.keys.encryption);
   CHECK_FALSE(fs::exists(out + "/pki/half.new"));
 }
@@ -98,8 +100,8 @@ TEST_CASE("an incomplete encrypted snapshot is rejected with a reason") {
   other[other.size() / 2] ^= 1;
   write(encrypted, other);
   CHECK_FALSE(problem("passphrase").empty());
-  // A directory without the cluster's keys makes no backup, and leaves nothing.
-  fs::remove(b.dir.path + "/pki/ca.key");
+  // Without the cluster's keys there is no backup, and nothing is left.
+  b.keys.cluster.erase("ca.key");
   fs::remove(encrypted);
   CHECK_FALSE(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted).has_value());
   CHECK_FALSE(fs::exists(encrypted));
@@ -133,13 +135,20 @@ TEST_CASE("missing snapshots are uploaded and old ones are pruned") {
   const std::vector<std::string> here{name(1, "a-1"), name(2, "a-1"), name(3, "a-1"), name(3, "")};
   const std::vector<std::string> there{name(0, "a-1"), name(1, "a-1"), name(0, "b-1"),
                                        name(0, "by-hand-1"), "notes.txt"};
-  const UploadPlan plan = plan_uploads(here, there, "a-1", 2);
+  const auto all = [](const std::string&) { return true; };
+  const UploadPlan plan = plan_uploads(here, there, "a-1", 2, all);
   CHECK(plan.send == std::vector{name(2, "a-1"), name(3, "a-1")});
   CHECK(plan.remove == std::vector{name(0, "a-1"), name(1, "a-1")});
-  const UploadPlan more = plan_uploads(here, there, "a-1", 10);
+  const UploadPlan more = plan_uploads(here, there, "a-1", 10, all);
   CHECK(more.send.size() == 2);
   CHECK(more.remove.empty());
-  CHECK(plan_uploads(here, here, "a-1", 3).send.empty());
+  CHECK(plan_uploads(here, here, "a-1", 3, all).send.empty());
+  const auto outer = [&](const std::string& n) {
+    return n == name(0, "a-1") || n == name(3, "a-1");
+  };
+  const UploadPlan with_damage = plan_uploads(here, there, "a-1", 2, outer);
+  CHECK(with_damage.send == std::vector{name(3, "a-1")});
+  CHECK(with_damage.remove.empty());
 }
 
 }  // namespace

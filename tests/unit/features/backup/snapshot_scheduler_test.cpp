@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "restore.hpp"
+#include "skiff/storage/store/cluster_version.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
 
@@ -71,6 +72,11 @@ class Fixture {
     o.created = directory.string() + "/created";
     o.every = every;
     o.keep = keep;
+    o.recheck = [](const std::string& path) -> Result<void> {
+      SKIFF_CHECK(store::check_snapshot(path));
+      return {};
+    };
+    o.local_keys = [] { return LocalKeys(); };
     return o;
   }
   SnapshotScheduler::Save saving() {
@@ -165,6 +171,22 @@ TEST_CASE("the schedule and the order of snapshots survive clock steps") {
   b.advance(24h);
   REQUIRE(b.kept().size() == 2);
   CHECK(SnapshotName::parse(b.kept().back())->revision == newest);
+}
+
+TEST_CASE("damaged snapshots displace no intact one, and do not accumulate") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  SnapshotScheduler scheduler(b.env, b.options(0s, 2), b.saving(),
+                              [&] { return b.store->revision(); });
+  const auto take = [&] { return b.run(scheduler.take(false)).value().path; };
+  const std::string intact = take();
+  for (int i = 0; i < 6; ++i) fs::resize_file(take(), 20);
+  take();
+  CHECK(fs::exists(intact));
+  CHECK(b.kept().size() == 4);
+  take();
+  CHECK_FALSE(fs::exists(intact));
+  CHECK(b.kept().size() == 2);
 }
 
 TEST_CASE("foreign files are left alone") {
@@ -271,6 +293,20 @@ TEST_CASE("each restore of a snapshot skips the revisions of the earlier ones") 
   }
   REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
   CHECK(b.run(read_database(b.env, sqlite)).value().revision > restored->revision + 10'000'000);
+}
+
+TEST_CASE("a snapshot of an unsupported cluster version is not restored") {
+  Fixture b;
+  RestoreRequest request;
+  request.data_dir = b.directory / "new";
+  request.path = b.directory / "newer.snapshot";
+  const store::Item version{std::string(store::kClusterVersionKey), "99", 1, 1};
+  ClusterState state;
+  state.revision = 1;
+  state.records.push_back({std::make_shared<store::Item>(version)});
+  REQUIRE(write_snapshot(state, request.path, {}, b.clock.wall()).has_value());
+  CHECK_FALSE(b.run(restore_snapshot(b.env, request)).has_value());
+  CHECK_FALSE(fs::exists(request.data_dir));
 }
 
 TEST_CASE("forks of one state differ, also with a clock that is behind") {

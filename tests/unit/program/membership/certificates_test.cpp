@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "support/fixture.hpp"
 
 namespace certificates_test {
@@ -75,7 +76,7 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   const daemon::NodeOptions options = options_in(directory);
   const Identity first = load(loop, options);
   std::vector<Identity> renewed;
-  tasks.group.spawn("renew", rotate_identity(loop.env, options, {}, first.renew_at,
+  tasks.group.spawn("renew", rotate_identity(loop.env, options, {}, first,
                                              [&](const Identity& i) { renewed.push_back(i); }));
   loop.run(std::chrono::hours(24 * 200));
   CHECK(renewed.empty());
@@ -91,6 +92,43 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   loop.clock.jump_wall(std::chrono::hours(24 * 365));
   loop.run();
   CHECK(renewed.size() == 2);
+}
+
+TEST_CASE("a renewal keeps the cluster's keys although their files are lost") {
+  Loop loop;
+  Tasks tasks(loop);
+  const Directory directory;
+  const Identity first = load(loop, options_in(directory));
+  std::filesystem::remove_all(directory.path + "/pki");
+  Identity renewed;
+  tasks.group.spawn("renew", rotate_identity(loop.env, options_in(directory), {}, first,
+                                             [&](const Identity& i) { renewed = i; }));
+  loop.run(std::chrono::hours(24 * 260));
+  CHECK(renewed.ca_pem == first.ca_pem);
+  CHECK(renewed.service_account_key_pem == first.service_account_key_pem);
+}
+
+TEST_CASE("a flipped bit in the CA or the ServiceAccount key is refused or has no effect") {
+  Loop loop;
+  const Directory directory;
+  const ClusterPki intact = *load(loop, options_in(directory)).cluster_pki;
+  for (const std::string name : {"ca.crt", "ca.key", "service-account.key"}) {
+    const std::string& text = intact.contents.at(name);
+    for (std::size_t at = 0; at < text.size(); ++at) {
+      INFO(name << " at byte " << at);
+      PkiFiles damaged = intact.contents;
+      damaged[name][at] = static_cast<char>(text[at] ^ (1 << (at % 3)));
+      const auto parsed = ClusterPki::parse(damaged, "pki");
+      if (!parsed) {
+        CHECK(parsed.error().message.starts_with("pki/" + name));
+      } else if (name == "ca.crt") {
+        CHECK(parsed->ca_pem == intact.ca_pem);
+      } else {
+        const std::string token = pki::sign_token(*pki::PrivateKey::from_pem(damaged[name]), "{}");
+        CHECK(ok(pki::verify_token(token, *pki::PublicKey::all_from_pem(text))));
+      }
+    }
+  }
 }
 
 }  // namespace certificates_test
