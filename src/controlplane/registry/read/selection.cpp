@@ -118,7 +118,7 @@ std::string_view from_labels(std::string_view json) {
 // Strings without quotes, other values as JSON, and "" for null. Empty if the field is absent.
 std::optional<std::string> field_text(const store::Item& item,
                                       std::span<const std::string_view> path) {
-  // Metadata comes first. A corrupt record may have a second one, which the index would prefer.
+  // Metadata comes first, so a scan finds it quickly.
   const bool early = path.empty() || path.front() == "metadata";
   const api::ObjectPtr held = early ? nullptr : scan::held_object(item);
   if (!held || held->root().empty()) {

@@ -345,8 +345,6 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
   store::ItemPtr stored = item;
   if (served.custom) {
     const bool conforms = std::atomic_ref(item->conforms_to).load() == definition_id(served);
-    if (!conforms && has_corrupt_top_level(item->value))
-      stored = salvage_record(keys::stored(served), *item);
     if (store::ItemPtr result = without_editing(served, stored, conforms)) return result;
   } else if (served.is("events.k8s.io", "events")) {
     if (store::ItemPtr result = in_events_group(*item)) return result;

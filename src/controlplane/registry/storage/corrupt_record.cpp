@@ -1,6 +1,5 @@
 #include "storage/corrupt_record.hpp"
 
-#include <algorithm>
 #include <set>
 
 #include "skiff/api/codec.hpp"
@@ -14,10 +13,10 @@ namespace {
 
 constexpr api::ParseLimits kNoParseLimits{.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX};
 
-// Parses members into `doc` until one is malformed or repeated. True if none is.
-bool parse_intact_members(std::string_view json, api::Value& doc) {
+// Parses members into `doc` until one is malformed or repeated.
+void parse_intact_members(std::string_view json, api::Value& doc) {
   std::set<std::string> seen;
-  return scan::members(json, [&](std::string_view raw_name, std::string_view raw_value) {
+  scan::members(json, [&](std::string_view raw_name, std::string_view raw_value) {
     const auto name = api::parse_json(raw_name, kNoParseLimits);
     auto value = api::parse_json(raw_value, kNoParseLimits);
     if (!name || !value || !seen.insert(name->as_string()).second) return false;
@@ -28,21 +27,6 @@ bool parse_intact_members(std::string_view json, api::Value& doc) {
 }
 
 }  // namespace
-
-bool has_corrupt_top_level(std::string_view json) {
-  static constexpr std::string_view kTypical[] = {R"("kind")", R"("apiVersion")", R"("metadata")",
-                                                  R"("spec")", R"("status")"};
-  const auto* next = std::begin(kTypical);
-  const bool typical = scan::members(json, [&](std::string_view name, std::string_view) {
-    next = std::find(next, std::end(kTypical), name);
-    if (next == std::end(kTypical)) return false;
-    ++next;
-    return true;
-  });
-  if (typical) return false;
-  api::Value doc = api::Value::object();
-  return !parse_intact_members(json, doc);
-}
 
 bool is_undecodable(const store::Item& item) {
   const std::atomic_ref intact(item.intact);

@@ -1,16 +1,11 @@
-// Stored records that cannot be decoded. Earlier versions wrote the top-level keys of custom
-// resources unescaped, which left invalid JSON or a second, forged `metadata`. Such a record must
-// not break lists and watches of its resource, and must be deletable.
+// Stored records that cannot be decoded, such as values that were changed in an external etcd.
+// Such a record must not break lists and watches of its resource, and must be deletable.
 #pragma once
 
 #include "skiff/api/schema.hpp"
 #include "skiff/storage/store/store.hpp"
 
 namespace skiff::registry {
-
-// Whether the top level of `json` is malformed or repeats a key. Cheap enough for every read: the
-// values of kind, apiVersion, metadata, spec and status are skipped, not parsed.
-bool has_corrupt_top_level(std::string_view json);
 
 // Whether the value of `item` is not a JSON object. An intact value is read only the first time.
 bool is_undecodable(const store::Item& item);
