@@ -58,22 +58,15 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
   return tls;
 }
 
-Task<Result<api::Value>> peer_status_document(Env env, const Identity* identity,
-                                              std::string address, Duration timeout) {
+Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
+                                        Duration timeout) {
   http::Client client(env,
                       http::ClientOptions{.tls = peer_tls(*identity), .connect_timeout = timeout});
   SKIFF_CO_TRY(const auto response,
                co_await client.request(
                    {.url = address + "/skiff/v1/status?local=true", .timeout = timeout}));
-  if (response.status == 200) co_return api::parse_json(response.body);
+  if (response.status == 200) co_return api::parse_record<ClusterStatus>(response.body);
   co_return unavailable(fmt::format("it answers with HTTP status {}", response.status));
-}
-
-Task<Result<ClusterStatus>> peer_status(Env env, const Identity* identity, std::string address,
-                                        Duration timeout) {
-  SKIFF_CO_TRY(const api::Value document,
-               co_await peer_status_document(env, identity, std::move(address), timeout));
-  co_return api::decode_record<ClusterStatus>(document);
 }
 
 Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
@@ -86,9 +79,13 @@ Task<void> ClusterMembership::stop() { co_return; }
 
 std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
                                                    const Options& options) {
+  const bool uses_raft = RaftMembership::is_selected(node, options);
+  if (options.sqlite.durability != store::Durability::full && (uses_raft || options.uses_etcd())) {
+    log::warn("membership",
+              "--durability does not apply with Raft or etcd, which sync every write");
+  }
   if (options.uses_etcd()) return make_etcd_membership(env, node, options);
-  if (RaftMembership::is_selected(node, options))
-    return std::make_unique<RaftMembership>(env, node, options);
+  if (uses_raft) return std::make_unique<RaftMembership>(env, node, options);
   return std::make_unique<SingleServer>(env, node, options);
 }
 

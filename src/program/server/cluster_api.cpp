@@ -16,10 +16,11 @@
 #include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
 #include "skiff/program/membership/join.hpp"
+#include "skiff/program/membership/key_files.hpp"
 #include "skiff/program/membership/membership.hpp"
-#include "skiff/program/membership/trust.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/format.hpp"
 
@@ -56,22 +57,19 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
   return out;
 }
 
-// Adds to `status` the "clusterWarnings" of its other healthy servers, and a warning for each of
-// them whose "settings" differ from its own.
-Task<void> add_peer_warnings(Env env, std::string own_name, const membership::Identity* identity,
-                             cmdutil::ClusterStatus* status) {
+// Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own,
+// and their problems with keys, snapshots and webhooks.
+Task<void> check_peers(Env env, std::string own_name, const membership::Identity* identity,
+                       cmdutil::ClusterStatus* status) {
   for (const cmdutil::ServerStatus& server : status->servers) {
     if (server.name == own_name || !server.healthy) continue;
-    const auto theirs =
-        co_await membership::peer_status_document(env, identity, server.address, 2s);
-    if (!theirs) continue;
-    if (const auto listed =
-            api::decode_record<cmdutil::StatusWarnings>((*theirs)["clusterWarnings"])) {
-      status->warnings.insert(status->warnings.end(), listed->begin(), listed->end());
-    }
-    const api::Value& settings = (*theirs)["settings"];
-    if (settings.is_null()) continue;
-    const auto names = differing_settings(status->settings, settings);
+    const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
+    if (!theirs || theirs->settings.is_null()) continue;
+    std::ranges::copy(theirs->key_troubles, std::back_inserter(status->key_troubles));
+    std::ranges::copy(theirs->webhook_troubles, std::back_inserter(status->webhook_troubles));
+    for (const std::string& failure : theirs->snapshot_troubles)
+      status->snapshot_troubles.push_back(fmt::format("server {}: {}", server.name, failure));
+    const auto names = differing_settings(status->settings, theirs->settings);
     if (names.empty()) continue;
     status->warnings.push_back(
         {fmt::format("servers {} and {} differ in {}", own_name, server.name,
@@ -193,8 +191,9 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
   SKIFF_CO_CHECK(co_await membership_.admit(record));
-  SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
+  const membership::ClusterPki& cluster = *identity_.cluster_pki;
+  const pki::KeyPair ca{cluster.contents.at("ca.crt"), cluster.contents.at("ca.key")};
+  const api::Value trust = membership::export_trust_files(cluster);
   log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
   co_return api::encode_record(membership::JoinResponse{ca.certificate_pem, ca.key_pem,
                                                         identity_.service_account_key_pem,
@@ -225,8 +224,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
                         " any more: move pki out of its data directory and join with a token"};
   }
   SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
-  SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  SKIFF_CO_TRY(const auto authority, pki::CertificateAuthority::load(pair));
+  const pki::CertificateAuthority& authority = identity_.cluster_pki->ca;
   pki::LeafOptions leaf;
   leaf.subject = subject;
   leaf.client = true;
@@ -276,7 +274,14 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   cmdutil::ClusterStatus out = co_await servers(local);
   if (!local && membership_.shared()) co_await measure_readiness(&out);
   out.settings = common_settings(options_, feature_gates_, identity_);
-  if (!local) co_await add_peer_warnings(env_, options_.node_name, &identity_, &out);
+  // These may be the leader's.
+  out.key_troubles = out.snapshot_troubles = out.webhook_troubles = {};
+  const Result<void> keys = co_await membership::compare_key_files(
+      key_reads_, options_.data_dir, identity_, encryption_, registry_.store());
+  if (!keys)
+    out.key_troubles.push_back(
+        fmt::format("server {}: {}", options_.node_name, keys.error().message));
+  if (!local) co_await check_peers(env_, options_.node_name, &identity_, &out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(
         "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",
