@@ -19,15 +19,18 @@ namespace skiff::api {
 
 struct Type;  // schema.hpp
 
-// The served versions of a kind. Other managers may have used a different version than the current
+// The versions of a kind. Other managers may have used a different version than the current
 // request.
 class KindVersions {
  public:
   virtual ~KindVersions() = default;
-  // Returns the kind's type in `api_version` ("autoscaling/v2"), or null if that is not served.
+  // Returns the kind's type in `api_version` ("autoscaling/v2"), or null if it has no such version.
   virtual const Type* type(std::string_view api_version) const = 0;
-  // Converts `doc` from one served version to another.
-  virtual Value convert(const Value& doc, std::string_view api_version) const = 0;
+  // Converts `doc` from one version to another.
+  virtual Result<Value> convert(const Value& doc, std::string_view api_version) const = 0;
+  // Whether convert() follows a CRD's strategy, and so may lose fields or violate the schema. The
+  // version of every manager must then exist; otherwise managers of unknown versions are dropped.
+  virtual bool converts_by_crd() const = 0;
 };
 
 // Describes a write: manager, time and document type. The viewed data must outlive the call.
@@ -51,9 +54,10 @@ struct FieldWrite {
 // create) into `doc` (decoded and defaulted), or nullopt if unchanged. `given` is the list sent by
 // the client, or null. It first replaces the live list, so that clients can edit it; an empty one
 // disables tracking until the next apply. Requests to a subresource cannot replace the list.
+// As upstream, the result is empty if the conversion for a manager fails; `failure` tells why.
 std::optional<std::string> track_fields(const FieldWrite& write, const Value* live,
                                         std::string_view managed_fields, const Value& given,
-                                        const Value& doc);
+                                        const Value& doc, std::optional<Error>* failure = nullptr);
 
 struct Applied {
   Value document;  // not yet defaulted
@@ -62,6 +66,7 @@ struct Applied {
 // Returns the live document with `config` applied. `live` is null if the object does not exist.
 // Fails with conflict if other managers own fields that would change (one "FieldManagerConflict"
 // cause per field), and with bad_request or internal if `config` does not match the kind's schema.
+// Fails with internal if the conversion for a manager does.
 Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
                                     std::string_view managed_fields, const Value& config,
                                     bool force);

@@ -17,6 +17,7 @@ namespace skiff::api {
 struct CompiledCrd {
   // The storage version of the same CRD. Valid as long as this object.
   const Resource* stored = nullptr;
+  std::span<const Resource* const> versions;  // of the same CRD, including those not served
   std::string_view list_kind;
   // The CRD's revision. Older objects are pruned and defaulted again on read.
   std::int64_t revision = 0;

@@ -5,6 +5,7 @@
 #include <array>
 #include <cstring>
 #include <map>
+#include <set>
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
@@ -44,11 +45,63 @@ const Type* type_in(const FieldWrite& write, std::string_view api_version) {
   return write.versions ? write.versions->type(api_version) : nullptr;
 }
 
+bool converts_by_crd(const FieldWrite& write) {
+  return write.versions && write.versions->converts_by_crd();
+}
+
+std::string list_problems(const std::vector<std::string>& problems) {
+  if (problems.size() == 1) return problems.front();
+  std::string message = "errors:";
+  for (const std::string& problem : problems) message += "\n  " + problem;
+  return message;
+}
+
+// Converts the documents of one write. From the first failure on it returns them unchanged, and
+// whatever was computed from them must be discarded.
+class VersionConverter {
+ public:
+  explicit VersionConverter(const FieldWrite& write) : write_(write) {}
+
+  // `step` precedes the message of a failure.
+  Value convert(const Value& doc, std::string_view api_version, std::string_view step) {
+    if (failure_) return doc;
+    Result<Value> out = write_.versions->convert(doc, api_version);
+    if (out && converts_by_crd(write_)) {
+      const auto problems = validate_typed(*out, *type_in(write_, api_version));
+      if (!problems.empty()) out = Error{Code::internal, list_problems(problems)};
+    }
+    if (out) return std::move(*out);
+    failure_ = Error{Code::internal, std::string(step) + out.error().message};
+    return doc;
+  }
+
+  // The live object must be valid in the version of every manager, even of one that is unaffected.
+  void check_managers(const Value& live, const Managers& managers) {
+    if (!converts_by_crd(write_)) return;
+    std::set<std::string_view> seen;
+    for (const Manager& m : managers) {
+      if (m.api_version != write_.api_version && seen.insert(m.api_version).second)
+        convert(live, m.api_version, "");
+    }
+  }
+
+  const std::optional<Error>& failure() const { return failure_; }
+
+ private:
+  const FieldWrite& write_;
+  std::optional<Error> failure_;
+};
+
 // The fields that a write changes, in each API version that managers use.
 class Changes {
  public:
-  Changes(const FieldWrite& write, const Value& live, const Value& updated)
-      : write_(write), live_(live), updated_(updated), ignored_(FieldSet::of(write.ignored)) {}
+  Changes(const FieldWrite& write, VersionConverter& converter, const Value& live,
+          const Value& updated)
+      : write_(write),
+        converter_(converter),
+        live_(live),
+        updated_(updated),
+        ignored_(FieldSet::of(write.ignored)) {}
 
   // Null when the kind is not served in that version any more.
   Difference* difference_in(std::string_view api_version) {
@@ -56,10 +109,16 @@ class Changes {
     const Type* type = type_in(write_, api_version);
     if (!type) return nullptr;
     Difference& out = seen_[std::string(api_version)];
-    out = api_version == write_.api_version
-              ? compare(live_, updated_, Shape::of(*type))
-              : compare(write_.versions->convert(live_, api_version),
-                        write_.versions->convert(updated_, api_version), Shape::of(*type));
+    if (api_version == write_.api_version) {
+      out = compare(live_, updated_, Shape::of(*type));
+    } else {
+      const Value live = converter_.convert(live_, api_version, "failed to convert old object: ");
+      const Value updated =
+          converter_.convert(updated_, api_version, "failed to convert new object: ");
+      if (!converter_.failure()) out = compare(live, updated, Shape::of(*type));
+      // Upstream ignores the status of a custom object only in the request's version.
+      if (converts_by_crd(write_) && write_.subresource.empty()) return &out;
+    }
     out.changed.subtract_trees(ignored_);
     out.removed.subtract_trees(ignored_);
     return &out;
@@ -67,6 +126,7 @@ class Changes {
 
  private:
   const FieldWrite& write_;
+  VersionConverter& converter_;
   const Value& live_;
   const Value& updated_;
   FieldSet ignored_;
@@ -82,19 +142,31 @@ Manager manager_of(const FieldWrite& write, bool is_apply) {
   return out;
 }
 
+bool has_other_version(const Managers& managers, std::string_view api_version) {
+  return std::ranges::any_of(managers,
+                             [&](const Manager& m) { return m.api_version != api_version; });
+}
+
 // An update makes the writer the sole owner of the fields it changed.
-void take_ownership(Manager manager, std::string_view now, Changes& changes, Managers& managers) {
+void take_ownership(const FieldWrite& write, Changes& changes, Managers& managers) {
+  Manager manager = manager_of(write, false);
   keep_if(managers, [&](Manager& m) {
     const Difference* difference = changes.difference_in(m.api_version);
     if (!difference) return false;
-    m.fields.subtract_trees(difference->changed);
+    if (converts_by_crd(write)) {
+      // A manager may own fields that the object lacks, and keeps them when their parent is added.
+      reconcile_with_schema(m.fields, Shape::of(*type_in(write, m.api_version)));
+      m.fields.subtract(difference->changed);
+    } else {
+      m.fields.subtract_trees(difference->changed);
+    }
     m.fields.subtract(difference->removed);
     return !m.fields.empty() || !m.unparsed_fields.empty();
   });
   manager.fields = std::move(changes.difference_in(manager.api_version)->changed);
   manager.fields.subtract(untracked_fields());
   if (manager.fields.empty()) return;
-  manager.time = now;
+  manager.time = write.now;
   if (Manager* same = find_manager(managers, manager)) {
     same->fields.add(std::move(manager.fields));
     same->time = std::move(manager.time);
@@ -143,7 +215,7 @@ std::optional<Managers> managers_given(const FieldWrite& write, const Value& giv
 
 std::optional<std::string> track_fields(const FieldWrite& write, const Value* live,
                                         std::string_view managed_fields, const Value& given,
-                                        const Value& doc) {
+                                        const Value& doc, std::optional<Error>* failure) {
   std::optional<Managers> managers = managers_given(write, given);
   // An object whose managedFields was cleared is not tracked until the next apply.
   if (!managers && live && managed_fields.empty()) return std::nullopt;
@@ -151,15 +223,20 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
   if (managers && managers->empty() && (live || keep_client_list)) return std::string();
   if (keep_client_list) return write_managers(std::move(*managers));
   const Value empty_object = Value::object();
-  Changes changes(write, live ? *live : empty_object, doc);
+  VersionConverter converter(write);
+  Changes changes(write, converter, live ? *live : empty_object, doc);
+  const Difference& difference = *changes.difference_in(write.api_version);
+  const bool unchanged = !managers && live && difference.empty();
+  if (unchanged && !converts_by_crd(write)) return std::nullopt;
   if (!managers) {
-    const Difference& difference = *changes.difference_in(write.api_version);
-    if (live && difference.empty()) return std::nullopt;
     Result<Managers> before = managers_for_update(write, managed_fields, difference);
     managers = before ? std::move(*before) : Managers();
   }
-  take_ownership(manager_of(write, false), write.now, changes, *managers);
-  return write_managers(std::move(*managers));
+  if (unchanged && !has_other_version(*managers, write.api_version)) return std::nullopt;
+  converter.check_managers(live ? *live : empty_object, *managers);
+  take_ownership(write, changes, *managers);
+  if (failure) *failure = converter.failure();
+  return converter.failure() ? std::string() : write_managers(std::move(*managers));
 }
 
 namespace {
@@ -177,7 +254,8 @@ class Applier {
 
   // Takes over the fields that other managers own and that change, and returns those conflicts.
   // Then document() and managers() hold the result.
-  Managers run() {
+  Result<Managers> run() {
+    converter_.check_managers(live_, managers_);
     const Shape shape = Shape::of(*write_.type);
     document_ = live_;
     merge(document_, config_, shape);
@@ -193,6 +271,7 @@ class Applier {
       managers_.push_back(std::move(next));
     }
     Managers conflicts = update_other_managers(manager);
+    if (const auto& failure = converter_.failure()) return *failure;
     std::erase_if(managers_, [](const Manager& m) { return m.fields.empty(); });
     // As upstream, a no-op apply does not update the timestamp.
     Manager* applier = find_manager(managers_, manager);
@@ -207,7 +286,7 @@ class Applier {
   // Removes deleted and changed fields from the others, drops managers of removed versions, and
   // returns the conflicts: changed fields that other managers own.
   Managers update_other_managers(const Manager& manager) {
-    Changes changes(write_, live_, document_);
+    Changes changes(write_, converter_, live_, document_);
     Managers conflicts;
     std::erase_if(managers_, [&](const Manager& m) {
       return !m.same_as(manager) && !changes.difference_in(m.api_version);
@@ -225,29 +304,36 @@ class Applier {
     return conflicts;
   }
 
-  Value in_version(const Value& doc, std::string_view from, std::string_view to) const {
-    return from == to ? doc : write_.versions->convert(doc, to);
+  Value in_version(const Value& doc, std::string_view from, std::string_view to) {
+    return from == to ? doc : converter_.convert(doc, to, "failed to prune fields: ");
   }
 
   // Removes the fields that this manager applied last time and that are now unowned.
   void prune(const Manager& last) {
     const Manager& manager = *find_manager(managers_, last);
-    if (last.api_version == manager.api_version && manager.fields.contains(last.fields)) return;
+    // A field that does not survive the conversion to another manager's version is removed too.
+    const bool lossy = converts_by_crd(write_) && has_other_version(managers_, last.api_version);
+    if (!lossy && last.api_version == manager.api_version && manager.fields.contains(last.fields))
+      return;
     const Type* type = type_in(write_, last.api_version);
     if (!type) return;
     const Shape shape = Shape::of(*type);
     const Value merged = in_version(document_, write_.api_version, last.api_version);
+    if (converter_.failure()) return;
     FieldSet previous_fields = last.fields;
     add_parents(previous_fields, shape);
     Value pruned = merged;
     remove(pruned, previous_fields, shape);
     std::string_view version = last.api_version;
     for (const std::string_view v : versions_of_managers(last.api_version)) {
-      pruned = add_back_owned_items(in_version(merged, last.api_version, v),
-                                    in_version(pruned, version, v), v);
+      Value whole = in_version(merged, last.api_version, v);
+      pruned = in_version(pruned, version, v);
+      if (converter_.failure()) return;
+      pruned = add_back_owned_items(std::move(whole), pruned, v);
       version = v;
     }
     pruned = in_version(pruned, version, last.api_version);
+    if (converter_.failure()) return;
     // Restore fields that were removed with their parent although this manager never owned them.
     FieldSet to_remove = missing(merged, pruned, {}, shape);
     to_remove.intersect(previous_fields);
@@ -294,6 +380,7 @@ class Applier {
   const FieldWrite& write_;
   const Value& live_;
   const Value& config_;
+  VersionConverter converter_{write_};
   Managers managers_;
   Value document_;
 };
@@ -341,12 +428,9 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
   }
   const std::vector<std::string> problems = validate_typed(config, *write.type);
   if (problems.empty()) return {};
-  std::string message = "failed to create typed patch object (" + object.ns() + "/" +
-                        object.name() + "; " + display_kind(api_version, kind) + "): ";
-  if (problems.size() == 1) return Error{Code::internal, message + problems.front()};
-  message += "errors:";
-  for (const std::string& problem : problems) message += "\n  " + problem;
-  return Error{Code::internal, std::move(message)};
+  const std::string message = "failed to create typed patch object (" + object.ns() + "/" +
+                              object.name() + "; " + display_kind(api_version, kind) + "): ";
+  return Error{Code::internal, message + list_problems(problems)};
 }
 
 // Returns the fields set by client-side apply that still match the live object. kubectl may take
@@ -386,8 +470,9 @@ Managers managers_of_untracked(const FieldWrite& write, const Value& live) {
   const Value empty_object = Value::object();
   FieldWrite before = write;
   before.manager = "before-first-apply";
-  Changes changes(before, empty_object, live);
-  take_ownership(manager_of(before, false), write.now, changes, managers);
+  VersionConverter converter(before);
+  Changes changes(before, converter, empty_object, live);
+  take_ownership(before, changes, managers);
   return managers;
 }
 
@@ -404,7 +489,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   if (live && managers->empty()) *managers = managers_of_untracked(write, before);
   const bool is_kubectl = write.manager == "kubectl";
   Applier applier(write, before, config, std::move(*managers));
-  Managers conflicts = applier.run();
+  SKIFF_TRY(Managers conflicts, applier.run());
   if (force) conflicts.clear();
   if (!conflicts.empty() && is_kubectl) {
     const FieldSet allowed = client_side_applied_fields(write, before);

@@ -23,6 +23,7 @@ struct Definition {
   std::deque<std::vector<std::string_view>> names;
   std::deque<std::vector<Column>> columns;
   std::deque<std::vector<Subresource>> subresources;
+  std::vector<const Resource*> versions;
   std::deque<Type> types;
   std::deque<CompiledCrd> kinds;
   std::deque<Resource> resources;
@@ -262,6 +263,7 @@ std::vector<ResourcePtr> compile_crd(const Value& crd) {
   const Resource* stored = nullptr;
   for (const auto v : versions) {
     add_version(*d, v);
+    d->versions.push_back(&d->resources.back());
     if (v.storage()) stored = &d->resources.back();
   }
   const bool one_schema =
@@ -269,6 +271,7 @@ std::vector<ResourcePtr> compile_crd(const Value& crd) {
   std::vector<ResourcePtr> out;
   for (std::size_t i = 0; i < versions.size(); ++i) {
     d->kinds[i].stored = stored;
+    d->kinds[i].versions = d->versions;
     d->kinds[i].one_schema = one_schema;
     if (stored) d->resources[i].storage_version = stored->version;
     if (versions[i].served()) out.emplace_back(&d->resources[i], d);

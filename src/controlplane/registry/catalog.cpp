@@ -72,8 +72,17 @@ api::ResourcePtr Catalog::stored(std::string_view group, std::string_view plural
 }
 
 std::vector<api::ResourcePtr> Catalog::equivalent_resources(const api::Resource& resource) {
-  if (!resource.custom && resource.storage_version.empty()) return {};
-  std::vector<api::ResourcePtr> out = resource.custom ? custom() : all();
+  if (resource.custom) {
+    const api::ResourcePtr storage = stored(resource.group, resource.plural);
+    std::vector<api::ResourcePtr> others;
+    if (!storage || !storage->custom) return others;
+    for (const api::Resource* version : storage->custom->versions) {
+      if (version->version != resource.version) others.push_back(storage.sibling(version));
+    }
+    return others;
+  }
+  if (resource.storage_version.empty()) return {};
+  std::vector<api::ResourcePtr> out = all();
   std::erase_if(out, [&](const api::ResourcePtr& r) {
     const bool same = r->plural == resource.plural && r->storage_group == resource.storage_group &&
                       r->storage_version == resource.storage_version;

@@ -4,7 +4,6 @@
 #include "admission/plugins.hpp"
 #include "bootstrap/bootstrap.hpp"
 #include "core/errors.hpp"
-#include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/contain.hpp"
@@ -122,6 +121,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   spawn_restarting(s.core.get(), &group, "registry: overdue events", adopt_overdue_events);
   spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
   spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
+  spawn_restarting(s.core.get(), &group, "registry: stored versions", record_stored_versions);
   co_return Result<void>();
 }
 
@@ -192,7 +192,6 @@ Result<Listing> Registry::list(const Target& target, const ListOptions& options)
 
 Result<std::unique_ptr<Watcher>> Registry::watch(const Target& target, const ListOptions& options,
                                                  store::Detail detail) {
-  if (converts_by_webhook(*target.resource)) return watch_converted(*state_->core, target, options);
   return start_watch(*state_->core, target, options, detail);
 }
 
@@ -206,14 +205,7 @@ Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options, Consis
   if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
     SKIFF_CO_CHECK(co_await catch_up());
   }
-  Core* core = state_->core.get();
-  const api::ResourcePtr served = target.resource;
-  const bool scale = target.subresource == "scale";
-  SKIFF_CO_TRY(ItemPtr item, co_await read_one_at(core, std::move(target), std::move(options)));
-  if (scale || !converts_by_webhook(*served)) co_return item;
-  std::vector<ItemPtr> items{std::move(item)};
-  SKIFF_CO_CHECK(co_await convert_items(core, served, &items));
-  co_return std::move(items.front());
+  co_return co_await read_one_at(state_->core.get(), std::move(target), std::move(options));
 }
 
 Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
@@ -222,9 +214,6 @@ Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
     SKIFF_CO_CHECK(co_await catch_up());
   }
   Core* core = state_->core.get();
-  if (converts_by_webhook(*target.resource)) {
-    co_return co_await list_converted(core, std::move(target), std::move(options));
-  }
   co_return co_await read_list_at(core, std::move(target), std::move(options), detail);
 }
 

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/controlplane/registry/versions.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/storage/store/read_limit.hpp"
 
@@ -12,7 +13,6 @@ namespace {
 using registry::Target;
 
 constexpr std::size_t kBatchSize = 500;
-constexpr std::size_t kBytesPerYield = 512 * 1024;
 
 // The key range of one resource in a history request.
 struct ResourceRange {
@@ -23,12 +23,9 @@ struct ResourceRange {
 std::vector<ResourceRange> ranges_of(registry::Catalog& catalog, const Target& target) {
   if (target.resource) return {{target.resource, key_range(target)}};
   std::vector<ResourceRange> ranges;
-  for (const api::ResourcePtr& served : catalog.all()) {
+  for (const api::ResourcePtr& served : registry::storage_resources(catalog)) {
     const api::Resource& r = *served;
-    // Skip volatile resources, and aliases, which are reported under their storage resource.
-    if ((!r.namespaced && !target.ns.empty()) || r.is_volatile || registry::is_stored_as_other(r) ||
-        !r.allows(api::kList))
-      continue;
+    if ((!r.namespaced && !target.ns.empty()) || r.is_volatile || !r.allows(api::kList)) continue;
     ranges.push_back({served, key_range(Target{served, r.namespaced ? target.ns : "", "", ""})});
   }
   return ranges;
@@ -120,6 +117,31 @@ Task<void> find_previous(store::Store* store, ChangeLog* history) {
                 changes.begin() + static_cast<std::ptrdiff_t>(first_of_key.back()) + 1);
 }
 
+// An object that cannot be converted keeps the apiVersion in which it was stored. History is most
+// needed when something is broken, which may be the conversion webhook.
+Task<void> convert_changes(registry::Registry* registry, std::vector<StoredChange>* changes) {
+  std::map<const api::Resource*, std::vector<ItemPtr*>> by_resource;
+  for (StoredChange& c : *changes) {
+    for (ItemPtr* item : {&c.item, &c.previous}) {
+      if (*item && !registry::is_in_removed_version(*c.resource, **item))
+        by_resource[c.resource.get()].push_back(item);
+    }
+  }
+  const registry::ConversionContext context{registry->admission(), &registry->pacer()};
+  for (const StoredChange& c : *changes) {
+    const std::vector<ItemPtr*> places = std::exchange(by_resource[c.resource.get()], {});
+    if (places.empty()) continue;
+    std::vector<ItemPtr> items;
+    items.reserve(places.size());
+    for (const ItemPtr* item : places) items.push_back(*item);
+    const Result<void> converted = co_await registry::from_storage(context, c.resource, items);
+    if (!converted)
+      log::warn("history", "showing objects in their stored version",
+                {{"error", converted.error()}});
+    for (std::size_t i = 0; i < items.size(); ++i) *places[i] = std::move(items[i]);
+  }
+}
+
 }  // namespace
 
 Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target target,
@@ -148,12 +170,7 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
           {StoredChange::Verb::kept, (*item)->modified, {}, "", target.resource, *item});
     }
   }
-  YieldCounter bytes{kBytesPerYield};
-  for (StoredChange& c : out.changes) {
-    if (bytes.add(c.item->value.size())) co_await yield();
-    c.item = registry::checked_item(*c.resource, c.item);
-    if (c.previous) c.previous = registry::checked_item(*c.resource, c.previous);
-  }
+  co_await convert_changes(registry, &out.changes);
   co_return out;
 }
 

@@ -12,6 +12,16 @@ std::string qualified_plural(const api::Resource& r) {
   return std::string(r.plural) + (r.group.empty() ? "" : ".") + std::string(r.group);
 }
 
+using Crd = api::apiextensionsv1::CustomResourceDefinition;
+
+const api::Resource* served_storage_version(const Session& s, const api::Resource& r, Crd crd) {
+  const auto storage = crd.spec().versions().find_if([](auto v) { return v.storage(); });
+  for (const api::Resource& other : s.discovered_resources) {
+    if (other.is(r.group, r.plural) && storage.name() == other.version) return &other;
+  }
+  return &r;
+}
+
 // One version of each resource of `scope`.
 Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s, UndoScope scope,
                                                                      std::string* warnings) {
@@ -36,10 +46,10 @@ Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s,
   for (const api::Resource& r : s->discovered_resources) {
     if (!crds || !is_restorable(r)) continue;
     const std::string name = qualified_plural(r);
-    const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };
-    if (std::ranges::any_of(api::apiextensionsv1::CustomResourceDefinitionList(*crds).items(),
-                            defines)) {
-      restorable.push_back(&r);
+    const auto crd = api::apiextensionsv1::CustomResourceDefinitionList(*crds).items().find_if(
+        [&](Crd one) { return one.name() == name; });
+    if (crd.is_set()) {
+      restorable.push_back(served_storage_version(*s, r, crd));
     } else {
       *warnings += "warning: " + name + " are not restored: an aggregated API has no history\n";
     }
@@ -53,6 +63,14 @@ Task<Result<api::Value>> read_document(Session* s, std::string path) {
   Result<api::Value> document = co_await s->get(std::move(path));
   if (!document && document.error().code == Code::not_found) co_return api::Value();
   co_return document;
+}
+
+Task<Result<const api::Resource*>> in_storage_version(Session* s, const api::Resource* r) {
+  if (api::find_resource(r->group, r->version, r->plural) != nullptr) co_return r;
+  const Result<api::Value> crd =
+      co_await read_document(s, fmt::format("{}/{}", kCrdsPath, qualified_plural(*r)));
+  if (!crd && crd.error().code != Code::forbidden) co_return crd.error();
+  co_return crd ? served_storage_version(*s, *r, Crd(*crd)) : r;
 }
 
 std::string exact_revision_query(std::int64_t revision) {

@@ -10,6 +10,11 @@ inline constexpr const char* kCrdsPath = "/apis/apiextensions.k8s.io/v1/customre
 
 // GETs a path, which may have a query. Returns null if it is not found.
 Task<Result<api::Value>> read_document(Session* session, std::string path);
+
+// Returns a custom resource in its storage version, because the others may lack fields. Returns
+// `resource` if it is built in, that version is not served, or the user may not read the CRD.
+Task<Result<const api::Resource*>> in_storage_version(Session* session,
+                                                      const api::Resource* resource);
 // The query for a read at `revision`.
 std::string exact_revision_query(std::int64_t revision);
 

@@ -440,6 +440,7 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
   if (!s->request.arguments.empty()) {
     SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
     SKIFF_CO_TRY(named, single_name(names, false));
+    SKIFF_CO_TRY(named.resource, co_await in_storage_version(s, named.resource));
   }
   if (named.resource != nullptr && named.resource->is("", "namespaces")) {
     s->ns = named.name;

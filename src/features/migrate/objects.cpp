@@ -144,17 +144,6 @@ Result<Object> decode_object(std::string_view key, std::string_view value) {
   return out;
 }
 
-// Without a conversion webhook, skiff stores all objects of a CRD under its storage version.
-void use_storage_version(Crd crd, Object& object) {
-  if (crd.spec().conversion().strategy() ==
-      api::apiextensionsv1::ConversionStrategyType::kWebhook) {
-    return;
-  }
-  const auto stored = crd.spec().versions().find_if([](auto v) { return v.storage(); });
-  api::edit<api::metav1::PartialObjectMetadata>(object.document)
-      .set_api_version(object.group + "/" + stored.name());
-}
-
 }  // namespace
 
 api::NamespacedName Object::applied_for(std::string_view group_version_kind) const {
@@ -182,17 +171,15 @@ Result<DecodedObjects> decode_objects(Datastore datastore, const Decryption& dec
       custom.emplace_back(key, std::move(*object));
     }
   }
-  std::map<std::string, std::size_t> definitions;  // positions in out.objects, by name
-  for (std::size_t i = 0; i < out.objects.size(); ++i) {
-    if (out.objects[i].is<Crd>()) definitions[out.objects[i].view().name()] = i;
+  std::set<std::string> definitions;
+  for (const Object& object : out.objects) {
+    if (object.is<Crd>()) definitions.insert(object.view().name());
   }
   for (auto& [key, object] : custom) {
-    const auto definition = definitions.find(object.plural + "." + object.group);
-    if (definition == definitions.end()) {
+    if (!definitions.contains(object.plural + "." + object.group)) {
       out.unsupported.push_back(key + ": it has no CustomResourceDefinition");
       continue;
     }
-    use_storage_version(Crd(out.objects[definition->second].document), object);
     out.objects.push_back(std::move(object));
   }
   return out;

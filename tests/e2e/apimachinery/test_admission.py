@@ -145,17 +145,6 @@ def test_a_webhook_sees_the_version_it_asked_for(rope):
     assert rope["cm"] == 400 and "junk" not in rope and "finalizers" not in rope["metadata"]
 
 
-def test_writing_an_object_again_migrates_it(api, hooks, rope):
-    def is_converted(rope):
-        """By its revision, because controllers may still be reading an earlier one."""
-        seen = [one for review in hooks.requests for one in review["request"].get("objects", []) if "m" in one]
-        return rope["metadata"]["resourceVersion"] in [one["metadata"].get("resourceVersion") for one in seen]
-
-    assert is_converted(rope)
-    api.replace(rope)
-    assert not is_converted(api.get("example.com/v2/rope", "sheet")), "it is still stored in v1"
-
-
 def test_a_watch_after_a_list_reports_listed_objects(api, rope):
     api.replace(rope)
     since = api.get("example.com/v1/ropes", None)["metadata"]["resourceVersion"]

@@ -293,7 +293,7 @@ ServerAdmission::ServerAdmission(Env env, registry::Registry& registry, Authoriz
       own_node_(options.own_node),
       rules_(options.permission_rules),
       client_(env, registry, options.isolated),
-      converter_(env, client_),
+      converter_(env, client_, *this),
       policies_(registry, authorizer, converter_),
       webhooks_(env, registry, authorizer, client_, converter_) {
   rules_.push_back(volume_restore_permissions);

@@ -76,7 +76,13 @@ OperationName operation_name(Operation operation) {
 Result<void> VersionedAttributes::accept_mutation(Value next) {
   const metav1::PartialObjectMetadata before(object);
   if (before.kind() == resource->kind) {
+    // A custom object may have fields of the request's version that this one lacks.
+    Value unpruned = resource->custom ? next : Value();
     SKIFF_CHECK(api::decode(*resource->type, next, nullptr));
+    if (resource->custom) {
+      api::edit<metav1::PartialObjectMetadata>(unpruned).set_metadata(api::object_meta(next));
+      next = std::move(unpruned);
+    }
     api::apply_defaults(*resource, next);
   }
   const metav1::PartialObjectMetadata after(next);

@@ -6,6 +6,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/conversion.hpp"
 #include "skiff/api/views/apiextensions.hpp"
+#include "skiff/controlplane/registry/versions.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -41,16 +42,23 @@ Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value
   SKIFF_CHECK(check_preserved("name", sent.view().name(), converted.name()));
   SKIFF_CHECK(check_preserved("namespace", sent.view().namespace_(), converted.ns()));
   SKIFF_CHECK(check_preserved("uid", sent.view().uid(), converted.uid()));
-  sent.set_labels(converted.labels()).set_annotations(converted.annotations());
+  if (!converted.metadata().json().is_object())
+    return conversion_error("missing metadata in converted object");
+  const bool changed = sent.view().labels().json() != converted.labels().json() ||
+                       sent.view().annotations().json() != converted.annotations().json();
+  if (changed) {
+    sent.set_labels(converted.labels()).set_annotations(converted.annotations());
+    SKIFF_CHECK(api::decode(*api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"),
+                            metadata, nullptr));
+  }
   api::edit<api::metav1::PartialObjectMetadata>(doc).set_metadata(sent.view());
-  SKIFF_CHECK(api::decode(*to.type, doc, nullptr));
+  if (!changed) return {};  // what a client has sent is validated later
   api::FieldErrors problems;
   api::validate_metadata(to, doc, nullptr, problems);
   for (const Cause& cause : problems.causes()) {
     if (cause.field == "metadata.labels" || cause.field == "metadata.annotations")
       return conversion_error(cause.field + ": " + cause.message);
   }
-  api::apply_defaults(to, doc);
   return {};
 }
 
@@ -118,13 +126,12 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
   // Subresource types (Scale, Eviction) have only one version.
   if (from == to.get() || api::metav1::TypeMeta(*document).kind() != from->kind)
     co_return Result<void>();
-  if (!to->custom || !to->custom->conversion) {
+  if (to->custom) {
+    SKIFF_CO_TRY(*document,
+                 co_await registry::convert_custom(&admission_, to, std::move(*document)));
+  } else {
     registry::convert(*from, *to, *document);
-    co_return Result<void>();
   }
-  std::vector<Value> one(1, *document);
-  SKIFF_CO_TRY(one, co_await convert_with_webhook(to, std::move(one)));
-  *document = std::move(one.front());
   co_return Result<void>();
 }
 
@@ -143,6 +150,12 @@ Task<Result<void>> Converter::convert_back(VersionedAttributes versioned,
                                            const AdmissionRequest* request) {
   // The target's resource keeps the stored version of its kind alive.
   SKIFF_CO_CHECK(co_await convert(versioned.resource.get(), request->resource, &versioned.object));
+  // In any other version, the registry does this when it converts the object for the store.
+  const api::Resource& to = *request->resource;
+  if (to.custom && to.custom->stored == &to && request->target->subresource != "scale") {
+    SKIFF_CO_CHECK(api::decode(*to.type, versioned.object, nullptr));
+    api::apply_defaults(to, versioned.object);
+  }
   *request->object = std::move(versioned.object);
   co_return Result<void>();
 }

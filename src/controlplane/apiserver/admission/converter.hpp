@@ -9,10 +9,11 @@ namespace skiff::apiserver {
 
 class Converter {
  public:
-  Converter(Env env, WebhookClient& client) : env_(env), client_(client) {}
+  Converter(Env env, WebhookClient& client, registry::Admission& admission)
+      : env_(env), client_(client), admission_(admission) {}
 
-  // Converts with the webhook, then prunes and defaults. In metadata, the webhook may change only
-  // labels and annotations.
+  // Converts with the webhook, without pruning or defaulting. In metadata, the webhook may change
+  // only labels and annotations.
   Task<Result<std::vector<api::Value>>> convert_with_webhook(api::ResourcePtr to,
                                                              std::vector<api::Value> documents);
 
@@ -28,6 +29,7 @@ class Converter {
 
   Env env_;
   WebhookClient& client_;
+  registry::Admission& admission_;
 };
 
 }  // namespace skiff::apiserver

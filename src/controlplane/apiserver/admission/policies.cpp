@@ -197,49 +197,56 @@ bool Policies::may_match(registry::Operation operation, const registry::Target& 
 }
 
 // Returns the binding's parameter objects, or a single null if there is no paramKind or paramRef.
-Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
-                                                         const Binding& binding,
-                                                         const AdmissionRequest& request) const {
+Task<Result<std::vector<api::ObjectPtr>>> Policies::parameters(
+    const BoundPolicy* bound, const AdmissionRequest* request) const {
+  const Policy& policy = *bound->policy;
+  const Binding& binding = *bound->binding;
   std::vector<api::ObjectPtr> out;
   if (policy.param_kind.empty() || binding.param_ref.is_null()) {
     out.push_back(nullptr);
-    return out;
+    co_return out;
   }
-  SKIFF_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_api_version));
+  SKIFF_CO_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_api_version));
   const api::ResourcePtr resource =
       registry_.catalog().find_kind(gv.group, gv.version, policy.param_kind);
   if (!resource) {
-    return Error{Code::internal,
-                 "failed to configure policy: failed to find resource referenced by "
-                 "paramKind: '" +
-                     policy.param_api_version + ", Kind=" + policy.param_kind + "'"};
+    co_return Error{Code::internal,
+                    "failed to configure policy: failed to find resource referenced by "
+                    "paramKind: '" +
+                        policy.param_api_version + ", Kind=" + policy.param_kind + "'"};
   }
   const admissionregistrationv1::ParamRef ref(binding.param_ref);
   std::string ns = ref.namespace_();
-  if (ns.empty() && resource->namespaced) ns = request.target->ns;
+  if (ns.empty() && resource->namespaced) ns = request->target->ns;
   if (ns.empty() == resource->namespaced) {
     const std::string reason =
         ns.empty() ? "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                      "resources"
                    : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
-    return Error{Code::internal, "failed to configure binding: " + reason};
+    co_return Error{Code::internal, "failed to configure binding: " + reason};
   }
-  if (const auto& name = ref.name(); !name.empty()) {
-    const auto item = registry_.get({resource, ns, name, ""});
-    if (item) out.push_back(registry::object_of(*item));
+  registry::ListOptions options;
+  if (!ref.name().empty()) {
+    api::FieldSelector named;
+    named.add({"metadata.name", true, ref.name()});
+    options.field_selector = named.to_string();
   } else if (ref.has_selector()) {
-    SKIFF_TRY(const auto selector, api::LabelSelector::from(ref.selector().json()));
-    SKIFF_TRY(const auto found,
-              registry_.list({resource, ns, "", ""}, {.label_selector = selector.to_string()}));
+    SKIFF_CO_TRY(const auto selector, api::LabelSelector::from(ref.selector().json()));
+    options.label_selector = selector.to_string();
+  }
+  if (!ref.name().empty() || ref.has_selector()) {
+    const registry::Target target{resource, ns, "", ""};
+    SKIFF_CO_TRY(const auto found, co_await registry_.fetch_list(target, std::move(options),
+                                                                 registry::Consistency::local));
     for (const registry::ItemPtr& item : found.items) out.push_back(registry::object_of(item));
   }
   if (out.empty() && ref.parameter_not_found_action() !=
                          admissionregistrationv1::ParameterNotFoundActionType::kAllow) {
-    return Error{Code::internal,
-                 "failed to configure binding: no params found for policy binding with `Deny` "
-                 "parameterNotFoundAction"};
+    co_return Error{Code::internal,
+                    "failed to configure binding: no params found for policy binding with `Deny` "
+                    "parameterNotFoundAction"};
   }
-  return out;
+  co_return out;
 }
 
 std::string Policies::BoundPolicy::description() const {
@@ -252,25 +259,29 @@ Error Policies::BoundPolicy::denial(const AdmissionRequest& request, Code code,
   return rejection(request, code, description() + " denied request: " + reason);
 }
 
-Result<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
-    const AdmissionRequest& request, bool mutating) {
+Task<Result<std::vector<Policies::BoundPolicy>>> Policies::matching_policies(
+    const AdmissionRequest* request, bool mutating) {
   refresh();
-  std::vector<BoundPolicy> out;
+  std::vector<BoundPolicy> matching;  // the policies may change while parameters are converted
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
-    const api::ResourcePtr matched = policy->matched_resource(registry_, request);
+    const api::ResourcePtr matched = policy->matched_resource(registry_, *request);
     if (!matched) continue;
     for (const auto& [binding_key, binding] : bindings_) {
       if (binding->mutating != mutating || binding->policy != policy->name) continue;
-      if (!binding->matched_resource(registry_, request)) continue;
-      const auto params = parameters(*policy, *binding, request);
-      if (!params && policy->fails_closed)
-        return BoundPolicy{policy, binding}.denial(request, Code::invalid, params.error().message);
-      if (!params) continue;
-      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, matched, p});
+      if (binding->matched_resource(registry_, *request))
+        matching.push_back({policy, binding, matched});
     }
   }
-  return out;
+  std::vector<BoundPolicy> out;
+  for (const BoundPolicy& bound : matching) {
+    const auto params = co_await parameters(&bound, request);
+    if (!params && bound.policy->fails_closed)
+      co_return bound.denial(*request, Code::invalid, params.error().message);
+    if (!params) continue;
+    for (const api::ObjectPtr& p : *params) out.emplace_back(bound).params = p;
+  }
+  co_return out;
 }
 
 Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
@@ -297,7 +308,7 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, matching_policies(*request, true));
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, co_await matching_policies(request, true));
   AdmissionPacer pacer(registry_.pacer());
   for (const BoundPolicy& bound : matching) {
     const std::string id = bound.description() + (bound.params ? bound.params->uid() : "");
@@ -398,7 +409,7 @@ Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpression
 }
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, matching_policies(*request, false));
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, co_await matching_policies(request, false));
   PolicyDecisions decisions{*request};
   VersionedAttributes versioned;
   AdmissionPacer pacer(registry_.pacer());

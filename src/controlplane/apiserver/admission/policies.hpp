@@ -74,10 +74,10 @@ class Policies {
   void refresh();
   void apply(const store::Item& item, bool erased);
   static Policy compile(const api::Value& doc, bool mutating);
-  Result<std::vector<BoundPolicy>> matching_policies(const registry::AdmissionRequest& request,
-                                                     bool mutating);
-  Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
-                                                 const registry::AdmissionRequest& request) const;
+  Task<Result<std::vector<BoundPolicy>>> matching_policies(
+      const registry::AdmissionRequest* request, bool mutating);
+  Task<Result<std::vector<api::ObjectPtr>>> parameters(
+      const BoundPolicy* bound, const registry::AdmissionRequest* request) const;
   // Returns false if the policy's match conditions are not met.
   static Task<Result<bool>> apply_mutations(const BoundPolicy* bound,
                                             VersionedAttributes* versioned,

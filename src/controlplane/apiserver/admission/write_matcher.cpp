@@ -79,15 +79,17 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
                                            const registry::Target& target,
                                            std::optional<std::string_view> name,
                                            registry::Catalog& catalog) const {
-  const auto any = [&](const api::Resource& r) {
-    return std::ranges::any_of(list, [&](const WriteRule& rule) {
-      return rule.matches(operation, r, target.subresource, name);
-    });
-  };
-  if (any(*target.resource)) return target.resource;
+  const std::string& subresource = target.subresource;
+  for (const WriteRule& rule : list) {
+    if (rule.matches(operation, *target.resource, subresource, name)) return target.resource;
+  }
   if (!equivalent || list.empty()) return {};
-  for (const api::ResourcePtr& other : catalog.equivalent_resources(*target.resource)) {
-    if (any(*other)) return other;
+  const std::vector<api::ResourcePtr> others = catalog.equivalent_resources(*target.resource);
+  for (const WriteRule& rule : list) {
+    for (const api::ResourcePtr& other : others) {
+      if (!subresource.empty() && !other->subresource(subresource)) continue;
+      if (rule.matches(operation, *other, subresource, name)) return other;
+    }
   }
   return {};
 }

@@ -104,8 +104,7 @@ void add(const Core& core, std::vector<Write>& writes, Value doc, bool overwrite
   if (!resource) return;
   const std::string name = object.name();
   const std::string ns = object.ns();
-  const bool exists =
-      core.find(keys::stored(*resource).group, resource->plural, ns, name) != nullptr;
+  const bool exists = core.find(keys::hub(*resource).group, resource->plural, ns, name) != nullptr;
   if (exists && !overwrite) return;
   Write write;
   write.type = exists ? Write::Type::update : Write::Type::create;

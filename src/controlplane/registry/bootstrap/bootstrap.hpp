@@ -23,4 +23,8 @@ bool reconcile_role(const Value& wanted, Value& doc);
 // of date.
 std::vector<Value> outdated_api_services(const Core& core);
 
+// With a conversion webhook, 0.1.0 stored a custom object in the version of its request. Adds such
+// versions to status.storedVersions of their CRDs, and retries until that has succeeded.
+Task<void> record_stored_versions(Core* core);
+
 }  // namespace skiff::registry

@@ -17,6 +17,7 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
+#include "storage/custom_versions.hpp"
 
 namespace skiff::registry {
 
@@ -48,6 +49,7 @@ struct Core {
   // Bytes of documents. A batch, or a client on this strand, makes many writes without suspending.
   YieldCounter work{512 * 1024};
   mutable Pacer pacer;
+  mutable ConversionCache converted;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_, TaskGroup& tasks_)
@@ -79,7 +81,7 @@ struct Core {
 struct Call {
   Core& core;
   const Target& target;
-  const api::Resource& resource;  // as stored
+  const api::Resource& resource;  // keys::hub()
   const WriteContext& context;
   Dependencies& dependencies;
 

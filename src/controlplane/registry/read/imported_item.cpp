@@ -21,7 +21,7 @@ store::ItemPtr imported_item(const api::Resource& served, api::Value object,
   item->key = keys::of(served, view.ns(), view.name());
   item->value = std::move(encoded.json.insert(encoded.slot, fmt::to_string(revision)));
   item->created = item->modified = revision;
-  item->attributes = attributes_of(keys::stored(served), object);
+  item->attributes = attributes_of(keys::hub(served), object);
   return item;
 }
 

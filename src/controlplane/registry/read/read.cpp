@@ -52,6 +52,7 @@ struct ReadPoint {
   std::int64_t remaining = -1;
   std::int64_t started_at = 0;  // when the first page was read, in seconds since 1970
   bool continued = false;
+  bool exact_match = false;  // resourceVersionMatch=Exact
 };
 
 Result<void> check_match(const ListOptions& o) {
@@ -114,6 +115,7 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   if (is_exact(o, requested)) {
     if (requested < core.store.compacted()) return too_old();
     point.at = requested;
+    point.exact_match = !o.resource_version_match.empty();
   }
   return point;
 }
@@ -125,43 +127,32 @@ std::size_t selection_work(const Selection& selection, const store::Page& page) 
   return selection.everything() ? 0 : work;
 }
 
-// Adds up to `limit` matching objects of the log's history to `out` (0: no limit). Returns true if
-// keys may remain.
-Task<Result<bool>> collect_from_log(const Core* core, const Selection* selection,
-                                    store::Range range, std::size_t limit, Revision at,
-                                    Listing* out) {
-  const std::size_t wanted = limit != 0 && selection->everything() ? limit : kScanChunk;
-  out->revision = at;
-  std::size_t bytes = 0;
-  while (true) {
-    // Unlike current objects, these do not share the store's memory.
-    if (bytes > max_page_bytes() && MemoryMonitor::is_low()) co_return low_memory_error();
-    const std::size_t chunk = store::log_read_limit(wanted);
-    SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(range, chunk, at));
-    if (const std::size_t work = selection_work(*selection, page); work >= Pacer::kMinWork) {
-      co_await core->pacer.take_turn(work);
-    }
-    for (std::size_t i = 0; i < page.items.size(); ++i) {
-      if (!selection->matches(*page.items[i])) continue;
-      out->items.push_back(page.items[i]);
-      bytes += page.items[i]->value.size();
-      if (limit != 0 && (out->items.size() == limit || bytes > max_page_bytes())) {
-        co_return page.more || i + 1 < page.items.size();
-      }
-    }
-    if (!page.more || page.items.empty()) co_return false;
-    range.begin = page.items.back()->key + '\0';
-  }
-}
-
-Result<ItemPtr> get_response(const Target& target, const Result<ItemPtr>& item) {
+Result<ItemPtr> check_found(const Target& target, Result<ItemPtr> item) {
   // Requests of the built-in controllers do not pass the router.
   if (target.subresource == "scale" && !target.resource->subresource("scale"))
     return Error{Code::not_found, "the server could not find the requested resource"};
-  if (!item && item.error().code != Code::not_found) return item.error();
-  if (!item) return errors::not_found(*target.resource, target.name);
-  if (target.subresource == "scale") return scale_of(*target.resource, *item);
-  return checked_item(*target.resource, *item);
+  if (item || item.error().code != Code::not_found) return item;
+  return errors::not_found(*target.resource, target.name);
+}
+
+Result<ItemPtr> find_newest(const Core& core, const Target& target, const ListOptions& options) {
+  SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
+  if (requested > core.store.revision()) {
+    return errors::future_revision(requested, core.store.revision());
+  }
+  return check_found(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
+}
+
+// `item` is in the served version.
+ItemPtr get_response(const Target& target, const ItemPtr& item) {
+  return target.subresource == "scale" ? scale_of(*target.resource, item) : item;
+}
+
+// For reads at an exact revision, from which an undo would restore objects without their fields.
+Result<void> check_version_exists(const api::Resource& served, const store::Item& item) {
+  if (!is_in_removed_version(served, item)) return {};
+  return errors::internal("request to convert CR from an invalid group/version: " +
+                          scan::text(quoted_api_version(item)));
 }
 
 }  // namespace
@@ -212,22 +203,26 @@ store::Range key_range(const Target& target) {
 }
 
 Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options) {
-  SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
-  if (requested > core.store.revision()) {
-    return errors::future_revision(requested, core.store.revision());
-  }
-  return get_response(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
+  SKIFF_TRY(const ItemPtr item, find_newest(core, target, options));
+  return get_response(target, checked_item(*target.resource, item));
 }
 
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options) {
   options.limit = 0;
   options.continue_token.clear();
   SKIFF_CO_CHECK(check_match(options));
-  if (options.resource_version_match != "Exact") co_return read_one(*core, target, options);
-  SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, options));
-  auto item =
-      co_await core->store.get_at(keys::of(*target.resource, target.ns, target.name), point.at);
-  if (!item && item.error().code == Code::expired) co_return too_old();
+  ItemPtr item;
+  if (options.resource_version_match == "Exact") {
+    SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, options));
+    auto past =
+        co_await core->store.get_at(keys::of(*target.resource, target.ns, target.name), point.at);
+    if (!past && past.error().code == Code::expired) co_return too_old();
+    SKIFF_CO_TRY(item, check_found(target, std::move(past)));
+    SKIFF_CO_CHECK(check_version_exists(*target.resource, *item));
+  } else {
+    SKIFF_CO_TRY(item, find_newest(*core, target, options));
+  }
+  SKIFF_CO_CHECK(co_await from_storage({core->admission}, target.resource, std::span(&item, 1)));
   co_return get_response(target, item);
 }
 
@@ -235,6 +230,7 @@ namespace {
 
 // The state of a list request.
 struct ListState {
+  api::ResourcePtr served;
   Selection selection;
   ReadPoint point;
   store::Range range;
@@ -258,8 +254,8 @@ Result<ListState> begin_list(const Core& core, const Target& target, const ListO
     const std::string from = prefix + point.after + '\0';
     if (from > range.begin) range.begin = from;
   }
-  return ListState{std::move(selection), std::move(point), std::move(range), std::move(prefix),
-                   clamp_size(options.limit)};
+  return ListState{target.resource,  std::move(selection), std::move(point),
+                   std::move(range), std::move(prefix),    clamp_size(options.limit)};
 }
 
 // Returns true if it removed objects.
@@ -312,6 +308,50 @@ Result<bool> collect_matches(const Core& core, ListState& r) {
   if (r.limit == 0 || r.out.items.size() <= r.limit) return false;
   r.out.items.resize(r.limit);
   return true;
+}
+
+Task<Result<void>> convert_listed(const Core* core, const ListState* r, std::span<ItemPtr> items) {
+  if (r->point.exact_match) {
+    for (const ItemPtr& item : items) SKIFF_CO_CHECK(check_version_exists(*r->served, *item));
+  }
+  co_return co_await from_storage({core->admission, &core->pacer, &core->converted}, r->served,
+                                  items);
+}
+
+// Like collect_matches(), at any retained revision. If the selector needs it, the objects are
+// converted first.
+Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
+  constexpr std::size_t kConvertedAtOnce = 128;
+  const Selection& selection = r->selection;
+  const bool converts = selection.needs_conversion(*r->served);
+  const std::size_t wanted = r->limit != 0 && selection.everything() ? r->limit : kScanChunk;
+  const Revision at = r->out.revision = r->point.at != 0 ? r->point.at : core->store.revision();
+  std::size_t bytes = 0;
+  while (true) {
+    // Unlike current objects, these do not share the store's memory.
+    if (bytes > r->max_bytes && MemoryMonitor::is_low()) co_return low_memory_error();
+    // What is in memory is taken at once, because it may expire during a webhook call.
+    const std::size_t chunk = at < core->store.window() ? store::log_read_limit(wanted) : 0;
+    SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(r->range, chunk, at));
+    const std::size_t work = converts ? 0 : selection_work(selection, page);
+    if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(work);
+    if (!page.items.empty()) r->range.begin = page.items.back()->key + '\0';
+    for (std::size_t i = 0; i < page.items.size(); ++i) {
+      if (converts && i % kConvertedAtOnce == 0) {
+        const std::span next(&page.items[i], std::min(kConvertedAtOnce, page.items.size() - i));
+        if (i > 0) co_await yield();
+        SKIFF_CO_CHECK(co_await convert_listed(core, r, next));
+      }
+      const ItemPtr item = std::move(page.items[i]);
+      if (!selection.matches(*item)) continue;
+      r->out.items.push_back(item);
+      bytes += item->value.size();
+      if (r->limit != 0 && (r->out.items.size() == r->limit || bytes > r->max_bytes)) {
+        co_return page.more || i + 1 < page.items.size();
+      }
+    }
+    if (!page.more || page.items.empty()) co_return false;
+  }
 }
 
 // Most of the time of a selector is spent waiting for these bytes.
@@ -385,9 +425,13 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options,
                                    store::Detail detail) {
   SKIFF_CO_TRY(ListState r, begin_list(*core, target, options));
+  if (r.selection.needs_conversion(*r.served)) {
+    co_await core->store.page_in(r.range);
+    const Result<bool> more = co_await collect_at_revision(core, &r);
+    co_return finish_list(r, more);
+  }
+  if (converts_by_webhook(*r.served)) detail = store::Detail::whole;
   r.detail = r.selection.everything() ? detail : store::Detail::summary;
-  // A summary may lack the selectable fields of a CRD.
-  if (target.resource->custom && !options.field_selector.empty()) r.detail = store::Detail::whole;
   co_await core->store.page_in(r.range, r.selection.everything() ? r.limit : 0, r.detail);
   Result<bool> more = false;
   if (r.selection.everything()) {
@@ -396,19 +440,14 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
     more = co_await collect_paced(core, &r);
   }
   if (!more && r.point.at != 0 && r.point.at < core->store.window()) {
-    more = co_await collect_from_log(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+    more = co_await collect_at_revision(core, &r);
   }
   if (more && std::ranges::any_of(r.out.items, &store::Item::is_summary)) {
     const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r);
     if (!read) more = read.error();
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
-  std::size_t work = 0;
-  for (ItemPtr& item : listing.items) {
-    work += conversion_work(*target.resource, *item);
-    if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
-    item = checked_item(*target.resource, item);
-  }
+  SKIFF_CO_CHECK(co_await convert_listed(core, &r, listing.items));
   co_return listing;
 }
 

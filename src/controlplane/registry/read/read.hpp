@@ -5,8 +5,10 @@
 
 namespace skiff::registry {
 
+// These two are only for built-in kinds.
 Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options);
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options);
+
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
                                              const ListOptions& options,
                                              store::Detail detail = store::Detail::whole);

@@ -234,6 +234,15 @@ bool Selection::matches(const store::Item& item) const {
   return !is_on_other_node(item) && fields_match(item) && labels_match(item.value);
 }
 
+bool Selection::needs_conversion(const api::Resource& served) const {
+  if (!served.custom) return false;
+  const auto is_custom_field = [](const FieldTest& test) {
+    return !test.label.starts_with("metadata.");
+  };
+  return (served.custom->conversion && !labels_.empty()) ||
+         std::ranges::any_of(fields_, is_custom_field);
+}
+
 store::Range Selection::range(const api::Resource& served, std::string_view ns) const {
   std::string_view wanted_ns = ns;
   const std::string* name = nullptr;

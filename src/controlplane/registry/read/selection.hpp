@@ -21,6 +21,9 @@ class Selection {
 
   bool everything() const noexcept { return labels_.empty() && fields_.empty(); }
   bool matches(const store::Item& item) const;
+  // Whether matches() needs the result of from_storage(): a webhook may change labels, and
+  // conversion or defaults may change the selectable fields of a CRD.
+  bool needs_conversion(const api::Resource& served) const;
   // Estimates the cost of matches(), in the unit of Pacer.
   std::size_t work(const store::Item& item) const;
 

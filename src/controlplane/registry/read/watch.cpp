@@ -40,10 +40,10 @@ using Type = WatchEvent::Type;
 
 class SelectingWatcher final : public Watcher {
  public:
-  SelectingWatcher(Pacer& pacer, CurrentResource served, Selection selection,
+  SelectingWatcher(const Core& core, CurrentResource served, Selection selection,
                    std::unique_ptr<store::Watch> events, std::vector<ItemPtr> initial,
                    Revision known, bool bookmarks, bool initial_bookmark)
-      : pacer_(pacer),
+      : core_(core),
         served_(std::move(served)),
         selection_(std::move(selection)),
         events_(std::move(events)),
@@ -59,7 +59,8 @@ class SelectingWatcher final : public Watcher {
         SKIFF_CO_TRY(pending_, co_await events_->next());
       }
       const auto [count, work] = next_batch();
-      if (work >= Pacer::kMinWork) co_await pacer_.take_turn(work);
+      if (work >= Pacer::kMinWork) co_await core_.pacer.take_turn(work);
+      if (served_.get()->custom) SKIFF_CO_CHECK(co_await convert_batch(count));
       if (!initial_.empty() || initial_bookmark_pending_) {
         take_initial(count, out);
       } else {
@@ -96,11 +97,46 @@ class SelectingWatcher final : public Watcher {
     return {count, work};
   }
 
+  // The items of the next batch that are either sent, or cannot be selected as they are stored.
+  std::vector<ItemPtr*> items_to_convert(std::size_t count) {
+    const bool all = selection_.needs_conversion(*served_.get());
+    std::vector<ItemPtr*> out;
+    for (std::size_t i = next_; i < next_ + count; ++i) {
+      if (!initial_.empty()) {
+        if (all || selection_.matches(*initial_[i])) out.push_back(&initial_[i]);
+      } else if (store::Event& e = pending_[i]; e.revision() > sent_revision_) {
+        const bool before = e.previous && (all || selection_.matches(*e.previous));
+        const bool sent = e.type == store::Event::Type::put ? selection_.matches(*e.item) : before;
+        if (before && (all || !sent)) out.push_back(&e.previous);
+        if (all || sent) out.push_back(&e.item);
+      }
+    }
+    return out;
+  }
+
+  // Converts custom objects. The batch stays unchanged in the backlog until that is done, so a
+  // cancellation loses nothing, and no bookmark overtakes it.
+  Task<Result<void>> convert_batch(std::size_t count) {
+    const api::ResourcePtr served = served_.get();
+    const std::vector<ItemPtr*> places = items_to_convert(count);
+    std::vector<ItemPtr> items;
+    for (const ItemPtr* item : places) {
+      if (initial_.empty() && is_in_removed_version(*served, **item))
+        co_return errors::expired("the versions of the resource have changed; list again");
+      items.push_back(*item);
+    }
+    const ConversionContext context{.webhooks = core_.admission, .cache = &core_.converted};
+    SKIFF_CO_CHECK(co_await from_storage(context, served, items));
+    for (std::size_t i = 0; i < items.size(); ++i) *places[i] = std::move(items[i]);
+    co_return Result<void>();
+  }
+
   void take_initial(std::size_t count, std::vector<WatchEvent>& out) {
     for (; count > 0; --count) {
       const ItemPtr item = std::move(initial_[next_++]);
       if (!selection_.matches(*item)) continue;
-      out.push_back({Type::added, checked_item(*served_.get(), item)});
+      const api::Resource& served = *served_.get();
+      out.push_back({Type::added, served.custom ? item : checked_item(served, item)});
     }
     if (next_ < initial_.size()) return;
     initial_ = std::vector<ItemPtr>();
@@ -145,7 +181,7 @@ class SelectingWatcher final : public Watcher {
     return make_item("", api::to_json(doc), 0, sent_revision_);
   }
 
-  Pacer& pacer_;
+  const Core& core_;
   CurrentResource served_;
   Selection selection_;
   std::unique_ptr<store::Watch> events_;
@@ -226,7 +262,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   }
   const bool initial_bookmark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
-      core.pacer, CurrentResource(core.catalog, target.resource), std::move(selection),
+      core, CurrentResource(core.catalog, target.resource), std::move(selection),
       std::move(*events), std::move(initial), known, options.bookmarks, initial_bookmark));
 }
 

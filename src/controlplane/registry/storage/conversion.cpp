@@ -6,8 +6,6 @@
 #include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
-#include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/step_limit.hpp"
 #include "storage/corrupt_record.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -245,40 +243,6 @@ void autoscaler_from_v1(Value& doc) {
   }
 }
 
-void set_type(Value& doc, const api::Resource& resource) {
-  api::edit<api::metav1::PartialObjectMetadata>(doc)
-      .set_kind(resource.kind)
-      .set_api_version(api::api_version_of(resource));
-}
-
-// See store::Item::conforms_to.
-std::uint32_t definition_id(const api::Resource& served) {
-  return static_cast<std::uint32_t>(served.custom->revision % UINT32_MAX + 1);
-}
-
-// Returns a custom object in the version `served`, or null if it must be pruned and defaulted.
-store::ItemPtr without_editing(const api::Resource& served, const store::ItemPtr& item,
-                               bool conforms) {
-  const api::CompiledCrd& crd = *served.custom;
-  // Among several versions it may have been written by one that knows more fields.
-  conforms = conforms || (item->modified > crd.revision && (crd.conversion || crd.one_schema));
-  const std::string_view written = scan::find(item->value, {"apiVersion"});
-  const std::string wanted = fmt::format("\"{}/{}\"", served.group, served.version);
-  if (written == wanted) {
-    if (!conforms) return nullptr;
-  } else if (crd.conversion) {
-    return item;  // convert_items() converts it later
-  } else if (!conforms || !crd.one_schema || written.empty()) {
-    return nullptr;
-  }
-  std::atomic_ref(item->conforms_to).store(definition_id(served), std::memory_order_relaxed);
-  if (written == wanted) return item;
-  std::string json = item->value;
-  json.replace(static_cast<std::size_t>(written.data() - item->value.data()), written.size(),
-               wanted);
-  return make_item(item->key, std::move(json), item->created, item->modified);
-}
-
 // Returns a stored Event in events.k8s.io, or null if it is corrupt. Lists of Events are long, and
 // renaming needs no tree. The group omits the empty strings that core/v1 has.
 store::ItemPtr in_events_group(const store::Item& item) {
@@ -295,35 +259,31 @@ store::ItemPtr in_events_group(const store::Item& item) {
   return complete ? make_item(item.key, json + '}', item.created, item.modified) : nullptr;
 }
 
-// Pruning fails only for metadata of the wrong shape, which no document has that was decoded once.
-void prune(const api::Resource& custom, Value& doc) {
-  (void)api::decode(*custom.type, doc, nullptr);
-}
-
 }  // namespace
+
+void set_type(Value& doc, const api::Resource& resource) {
+  api::edit<api::metav1::PartialObjectMetadata>(doc)
+      .set_kind(resource.kind)
+      .set_api_version(api::api_version_of(resource));
+}
 
 void to_stored(const api::Resource& served, Value& doc) {
   if (!keys::converts(served)) return;
-  if (served.custom) {
-    // A definition whose versions differ in more than name converts by webhook.
-  } else if (served.is("", "events") || served.is("events.k8s.io", "events")) {
+  if (served.is("", "events") || served.is("events.k8s.io", "events")) {
     // Which of the two is stored decides the direction.
-    const bool core = keys::stored(served).group.empty();
+    const bool core = keys::hub(served).group.empty();
     for (const auto& [in_core, in_events] : kEventFieldNames) {
       core ? rename(doc, in_events, in_core) : rename(doc, in_core, in_events);
     }
   } else if (served.is("autoscaling", "horizontalpodautoscalers")) {
     served.version == "v1" ? autoscaler_from_v1(doc) : autoscaler_to_v1(doc);
   }
-  set_type(doc, keys::stored(served));
+  set_type(doc, keys::hub(served));
 }
 
 void to_served(const api::Resource& served, Value& doc) {
-  if (!keys::converts(served) && !served.custom) return;
-  if (served.custom) {
-    api::apply_defaults(keys::stored(served), doc);
-    prune(served, doc);
-  } else if (served.is("", "events") || served.is("events.k8s.io", "events")) {
+  if (!keys::converts(served)) return;
+  if (served.is("", "events") || served.is("events.k8s.io", "events")) {
     const bool core = served.group.empty();
     for (const auto& [in_core, in_events] : kEventFieldNames) {
       core ? rename(doc, in_events, in_core) : rename(doc, in_core, in_events);
@@ -341,50 +301,30 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc) {
 }
 
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item) {
-  if (!item || (!served.custom && !keys::converts(served))) return item;
+  if (!item || !keys::converts(served)) return item;
   store::ItemPtr stored = item;
-  if (served.custom) {
-    const bool conforms = std::atomic_ref(item->conforms_to).load() == definition_id(served);
-    if (!conforms && has_corrupt_top_level(item->value))
-      stored = salvage_record(keys::stored(served), *item);
-    if (store::ItemPtr result = without_editing(served, stored, conforms)) return result;
-  } else if (served.is("events.k8s.io", "events")) {
+  if (served.is("events.k8s.io", "events")) {
     if (store::ItemPtr result = in_events_group(*item)) return result;
   }
   Value doc = object_of(stored)->root();
   if (doc.empty()) {
-    stored = salvage_record(keys::stored(served), *stored);
+    stored = salvage_record(keys::hub(served), *stored);
     doc = object_of(stored)->root();
   }
-  if (served.custom && keys::converts(served)) prune(keys::stored(served), doc);
-  // A default that was added to the CRD later may be large, and apply to each item of a long list.
-  try {
-    constexpr std::size_t kMinDefaultBytes = 256 * 1024, kMaxGrowth = 16;
-    const StepLimit limit(served.custom ? kMinDefaultBytes + kMaxGrowth * stored->value.size()
-                                        : SIZE_MAX);
-    to_served(served, doc);
-  } catch (const StepLimit::OutOfMemory&) {
-    log::warn("registry", "serving an object without its CRD's newer defaults: they are too large",
-              {{"key", stored->key}});
-    doc = object_of(stored)->root();
-    prune(served, doc);
-    set_type(doc, served);
-  }
-  store::ItemPtr result = with_document(*stored, doc);
-  // Most changes of a CRD leave its objects as they are, so later reads need not repeat this.
-  if (served.custom && result->value == stored->value)
-    std::atomic_ref(stored->conforms_to) = definition_id(served);
-  return result;
+  to_served(served, doc);
+  return with_document(*stored, doc);
 }
 
 std::size_t conversion_work(const api::Resource& served, const store::Item& item) {
-  if (keys::converts(served)) return item.value.size();
+  if (keys::converts(served) || (served.custom && served.custom->stored != &served))
+    return item.value.size();
   return served.custom ? item.value.size() / 4 : 0;  // usually only scanned
 }
 
 store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item) {
+  SKIFF_ENSURE(!served.custom, "custom objects are read through from_storage()");
   if (!item || !is_undecodable(*item)) return served_item(served, item);
-  return served_item(served, salvage_record(keys::stored(served), *item));
+  return served_item(served, salvage_record(keys::hub(served), *item));
 }
 
 }  // namespace skiff::registry

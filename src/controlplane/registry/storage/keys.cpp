@@ -1,7 +1,5 @@
 #include "storage/keys.hpp"
 
-#include "skiff/api/crd.hpp"
-
 namespace skiff::registry::keys {
 namespace {
 
@@ -15,10 +13,8 @@ void append_collection(std::string& out, std::string_view group, std::string_vie
 
 }  // namespace
 
-const api::Resource& stored(const api::Resource& served) {
-  // With a conversion webhook, objects are stored as written (custom_versions.hpp).
-  if (served.custom) return served.custom->conversion ? served : *served.custom->stored;
-  if (served.storage_version.empty() ||
+const api::Resource& hub(const api::Resource& served) {
+  if (served.custom || served.storage_version.empty() ||
       (served.storage_group == served.group && served.storage_version == served.version)) {
     return served;
   }
@@ -27,7 +23,7 @@ const api::Resource& stored(const api::Resource& served) {
   return found ? *found : served;
 }
 
-bool converts(const api::Resource& served) { return &stored(served) != &served; }
+bool converts(const api::Resource& served) { return &hub(served) != &served; }
 
 std::string of(std::string_view group, std::string_view plural, std::string_view ns,
                std::string_view name) {
@@ -43,12 +39,12 @@ std::string of(std::string_view group, std::string_view plural, std::string_view
 }
 
 std::string of(const api::Resource& resource, std::string_view ns, std::string_view name) {
-  const api::Resource& storage = stored(resource);
+  const api::Resource& storage = hub(resource);
   return of(storage.group, storage.plural, resource.namespaced ? ns : std::string_view(), name);
 }
 
 std::string collection(const api::Resource& resource) {
-  const api::Resource& storage = stored(resource);
+  const api::Resource& storage = hub(resource);
   std::string key;
   append_collection(key, storage.group, storage.plural);
   return key;

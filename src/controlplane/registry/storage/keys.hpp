@@ -23,9 +23,10 @@ std::string_view tail(std::string_view key);
 std::string_view name_of(std::string_view key);
 std::string_view namespace_of(std::string_view key);
 
-// The schema of what is stored, which may differ from `served` in group and version.
-const api::Resource& stored(const api::Resource& served);
-// Whether stored() differs from `served`.
+// The version in which a write is planned. For a built-in kind that is the stored one, which may
+// differ from `served` in group and version. For a custom resource it is `served`.
+const api::Resource& hub(const api::Resource& served);
+// Whether hub() differs from `served`.
 bool converts(const api::Resource& served);
 
 }  // namespace skiff::registry::keys

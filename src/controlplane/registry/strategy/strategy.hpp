@@ -87,6 +87,16 @@ Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 }  // namespace services
 
+namespace crds {
+Result<void> on_create(Call& call, Value& doc);
+Result<void> on_update(Call& call, Value& doc, const Value& old);
+// The names of the versions in which objects of a custom resource are stored now.
+Result<std::set<std::string>> versions_in_use(const Core& core, std::string_view group,
+                                              std::string_view plural);
+// Does nothing if status.storedVersions has it already.
+void add_stored_version(Value& doc, const std::string& name);
+}  // namespace crds
+
 namespace jobs {
 Result<void> job_create(Call& call, Value& doc);
 void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);

@@ -174,22 +174,6 @@ Result<void> check_priority_class_delete(Call& call, const Value& doc) {
                            "this is a system priority class and cannot be deleted");
 }
 
-// Objects may still be stored in any version that has ever been the storage version.
-void record_stored_version(Value& doc) {
-  const auto crd = api::edit<CustomResourceDefinition>(doc);
-  // Validation rejects a second storage version.
-  const auto version = crd.view().spec().versions().find_if([](auto v) { return v.storage(); });
-  if (!version.is_set()) return;
-  const std::string name = version.name();
-  const auto stored = crd.status().stored_versions();
-  if (!stored.view().contains(name)) stored.add(name);
-}
-
-Result<void> crd_create(Call&, Value& doc) {
-  record_stored_version(doc);
-  return {};
-}
-
 void crd_delete(Call& call, Value& doc) {
   // The controller removes it when no object of the kind is left.
   add_finalizer(doc, "customresourcecleanup.apiextensions.k8s.io");
@@ -397,8 +381,8 @@ void add_others(StrategyTable& rows) {
   with_generation(rows, "flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}");
   Strategy& crd = with_generation(rows, "apiextensions.k8s.io", "customresourcedefinitions",
                                   R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
-  crd.on_create = crd_create;
-  crd.on_update = as_on_create<crd_create>;
+  crd.on_create = crds::on_create;
+  crd.on_update = crds::on_update;
   crd.on_delete = crd_delete;
   Strategy& api_service = with_status(rows, "apiregistration.k8s.io", "apiservices", "{}");
   api_service.on_create = api_service_create;
@@ -493,7 +477,7 @@ void add_finalizer(Value& doc, std::string_view finalizer) {
 }
 
 bool delete_returns_object(const api::Resource& resource) {
-  return strategy_of(keys::stored(resource)).returns_deleted;
+  return strategy_of(keys::hub(resource)).returns_deleted;
 }
 
 }  // namespace skiff::registry

@@ -1,7 +1,6 @@
 // Runs many writes concurrently, so that they share the store's group commit, and a slow webhook
 // call for one object does not delay the others.
 #include "core/errors.hpp"
-#include "read/custom_versions.hpp"
 #include "read/read.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/fan_out.hpp"
@@ -109,12 +108,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
   if (const auto recheck = std::exchange(context.recheck_access, nullptr)) {
     SKIFF_CO_CHECK(co_await recheck());
   }
-  Listing listing;
-  if (converts_by_webhook(*target.resource)) {
-    SKIFF_CO_TRY(listing, co_await list_converted(core, target, list_options));
-  } else {
-    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, list_options));
-  }
+  SKIFF_CO_TRY(Listing listing, co_await read_list_at(core, target, list_options));
   // A deletion copies its object several times, so a large collection is deleted in batches.
   constexpr std::size_t kBatchBytes = 4U << 20U;
   std::vector<Write> writes;

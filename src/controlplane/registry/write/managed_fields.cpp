@@ -6,45 +6,10 @@
 #include "skiff/lib/base/offload.hpp"
 #include "storage/conversion.hpp"
 #include "storage/keys.hpp"
+#include "write/manager_versions.hpp"
 
 namespace skiff::registry {
 namespace {
-
-// The versions that one kind is served in; managers may have written in any of them. After
-// construction it does not use the catalog, so it may be used on a worker thread.
-class ServedVersions final : public api::KindVersions {
- public:
-  ServedVersions(Catalog& catalog, const api::ResourcePtr& served) : served_(*served) {
-    if (!served->custom) return;
-    custom_ = catalog.equivalent_resources(*served);
-    custom_.push_back(served);
-  }
-
-  const api::Type* type(std::string_view api_version) const override {
-    const api::ResourcePtr other = find(api_version);
-    return other ? other->type : nullptr;
-  }
-  Value convert(const Value& doc, std::string_view api_version) const override {
-    Value out = doc;
-    if (const auto from = find(api::metav1::PartialObjectMetadata(doc).api_version()))
-      to_stored(*from, out);
-    if (const auto to = find(api_version)) to_served(*to, out);
-    return out;
-  }
-
- private:
-  api::ResourcePtr find(std::string_view api_version) const {
-    const auto gv = api::GroupVersion::parse(api_version);
-    if (!gv) return {};
-    for (const api::ResourcePtr& other : custom_) {
-      if (other->group == gv->group && other->version == gv->version) return other;
-    }
-    const api::Resource* other = api::find_resource(gv->group, gv->version, served_.plural);
-    return other && &keys::stored(*other) == &keys::stored(served_) ? other : nullptr;
-  }
-  const api::Resource& served_;
-  std::vector<api::ResourcePtr> custom_;
-};
 
 // Fields that this request cannot set. They are reset to their old values and gain no owner.
 std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
@@ -92,11 +57,11 @@ bool replaces_builtin(const Extensions& extensions, const api::Resource& r, cons
 
 // An api::FieldWrite with the data that it points to.
 struct FieldWriteState {
-  FieldWriteState(const Core& core, const Target& target, const WriteContext& context)
+  FieldWriteState(const Core& core, const Target& target, const WriteContext& context, Plan& plan)
       : api_version(api::api_version_of(*target.resource)),
         now(core.now()),
         ignored(ignored_fields(*target.resource, target.subresource)),
-        versions(core.catalog, target.resource) {
+        versions(target, plan) {
     write.type = target.resource->type;
     write.kind = target.resource->kind;
     write.api_version = api_version;
@@ -113,7 +78,7 @@ struct FieldWriteState {
   std::string api_version;
   std::string now;
   std::vector<std::string_view> ignored;
-  ServedVersions versions;
+  ManagerVersions versions;
   api::FieldWrite write;
 };
 
@@ -151,18 +116,28 @@ Value take_managed_fields(Value& doc) {
 
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan) {
-  const FieldWriteState writer(core, target, context);
-  return offload([&] {
+  const FieldWriteState writer(core, target, context, plan);
+  std::optional<std::string> tracked;
+  std::optional<Error> failure;
+  SKIFF_CHECK(offload([&] {
     Value converted;
-    plan.managed_fields =
-        api::track_fields(writer.write, live_document(*target.resource, plan, converted),
-                          managed_fields_before(plan), given, plan.document);
-  });
+    tracked = api::track_fields(writer.write, live_document(*target.resource, plan, converted),
+                                managed_fields_before(plan), given, plan.document, &failure);
+  }));
+  if (failure && plan.conversions.is_pending()) return *failure;
+  if (failure && !plan.dry_run) {
+    log::warn(
+        "registry", "failed to update managedFields; the write clears them",
+        {{"key", keys::of(*target.resource, target.ns, api::object_meta(plan.document).name())},
+         {"error", *failure}});
+  }
+  plan.managed_fields = std::move(tracked);
+  return {};
 }
 
 Result<void> apply_configuration(const Core& core, const Target& target,
                                  const WriteContext& context, const Value& config, Plan& plan) {
-  const FieldWriteState writer(core, target, context);
+  const FieldWriteState writer(core, target, context, plan);
   const api::String& uid = api::object_meta(config).uid();
   if (!plan.replaces && !uid.empty()) {
     return errors::conflict(*target.resource, target.name,

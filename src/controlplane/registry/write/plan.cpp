@@ -102,16 +102,16 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
   api::FieldErrors problems;
   const api::Resource& served = *target.resource;
   // These have rules of their own in the request's API version.
-  if ((served.custom && keys::converts(served)) || served.is("events.k8s.io", "events")) {
+  if (served.is("events.k8s.io", "events")) {
     Value served_doc = doc, before = old ? *old : Value();
     to_served(served, served_doc);
     if (old) to_served(served, before);
     api::validate(served, served_doc, old ? &before : nullptr, target.subresource, problems);
-    if (served.custom || !problems.empty()) return problems;
+    if (!problems.empty()) return problems;
   }
-  const api::Resource& stored = keys::stored(served);
+  const api::Resource& hub = keys::hub(served);
   Value replaced;
-  if (old && stored.is("storage.k8s.io", "storageclasses") &&
+  if (old && hub.is("storage.k8s.io", "storageclasses") &&
       wellknown::replaces_local_path_class(*old, doc)) {
     // These fields are otherwise immutable.
     const api::storagev1::StorageClass next(doc);
@@ -122,14 +122,14 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
         .set_reclaim_policy(next.reclaim_policy());
     old = &replaced;
   }
-  api::validate(stored, doc, old, target.subresource, problems);
+  api::validate(hub, doc, old, target.subresource, problems);
   // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is made
   // only after a failure.
   if (old && !problems.empty()) {
     Value aligned = *old;
-    if (api::align_equivalent(*stored.type, aligned, doc, api::Equivalence::semantic)) {
+    if (api::align_equivalent(*hub.type, aligned, doc, api::Equivalence::semantic)) {
       problems = api::FieldErrors();
-      api::validate(stored, doc, &aligned, target.subresource, problems);
+      api::validate(hub, doc, &aligned, target.subresource, problems);
     }
   }
   return problems;
@@ -140,8 +140,8 @@ bool is_small_namespace(const Core& core, const std::string& ns, std::size_t add
   constexpr std::size_t kPage = 64;
   Budget bytes(std::min<std::size_t>(MemoryMonitor::limit() / 128, 8U << 20U));
   if (!bytes.spend(added_bytes)) return false;
-  for (const api::ResourcePtr& resource : core.catalog.all()) {
-    if (!resource->namespaced || keys::converts(*resource)) continue;
+  for (const api::ResourcePtr& resource : storage_resources(core.catalog)) {
+    if (!resource->namespaced) continue;
     for (store::Range range = keys::range(*resource, ns);;) {
       const Result<store::Page> page = core.store.range(range, kPage);
       if (!page) return false;
@@ -375,11 +375,10 @@ std::vector<std::string> keys_to_lock(const Core& core, const Write& write) {
 }
 
 Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan) {
-  auto item = core.store.get(keys::of(*target.resource, target.ns, target.name));
-  if (!item) return item;
-  if (plan.replaces && plan.replaces->modified == (*item)->modified) *item = plan.replaces;
-  // Apply the CRD's current defaults, so that they do not count as the caller's changes.
-  return served_item(keys::stored(*target.resource), *item);
+  if (!target.resource->custom)
+    return core.store.get(keys::of(*target.resource, target.ns, target.name));
+  if (!plan.replaces) return errors::not_found(*target.resource, target.name);
+  return plan.replaces;
 }
 
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan) {
@@ -408,7 +407,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   AdmissionRequest request;
   request.operation = plan.operation;
   request.target = &write.target;
-  request.resource = &keys::stored(*write.target.resource);
+  request.resource = &keys::hub(*write.target.resource);
   request.context = &context;
   request.dependencies = &plan.dependencies;
   if (plan.operation != Operation::remove) request.object = &plan.document;
@@ -423,7 +422,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
 }
 
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
-  Call call{core, write.target, keys::stored(*write.target.resource), context, plan.dependencies};
+  Call call{core, write.target, keys::hub(*write.target.resource), context, plan.dependencies};
   return plan.finish(call, write, plan);
 }
 

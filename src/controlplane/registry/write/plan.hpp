@@ -9,6 +9,7 @@
 #include "core/core.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "strategy/strategy.hpp"
+#include "write/conversions.hpp"
 
 namespace skiff::registry {
 
@@ -17,14 +18,17 @@ using Write = Registry::Write;
 struct Plan {
   std::size_t work_bytes = 0;  // size_of_work()
 
+  // Only for a custom object.
+  ItemPtr stored;  // `replaces` as the store has it
+  Conversions conversions;
+
   // From draft() on.
 
   Operation operation = Operation::update;
-  // The existing object in the request's version, or null on create. Set before draft() if it needs
-  // a conversion webhook.
+  // The existing object in the version keys::hub(), or null on create.
   ItemPtr replaces;
   ObjectPtr decoded;  // of `replaces`, in an update or a patch
-  // The requested object, decoded and defaulted, in its storage version; after finish(), the object
+  // The requested object, decoded and defaulted, in that version; after finish(), the object
   // to commit.
   Value document;
   // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
@@ -34,8 +38,8 @@ struct Plan {
   bool is_object = true;
   // The second phase of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
-  // The name was generated, so another may be tried.
-  bool name_generated = false;
+  // Set if the name was generated, so that another may be tried.
+  std::optional<std::string> name_suffix;
   // The new object had no labels before defaulting.
   bool unlabeled = false;
   bool dry_run = false;
@@ -46,7 +50,7 @@ struct Plan {
 
   // If empty, the write is a no-op and `response` is the response.
   std::optional<store::Op> op;
-  ItemPtr response;
+  ItemPtr response;  // if null, it is made from what `op` stores
   // How the committed item is shown (a Scale, a Status); null: as it is served.
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
@@ -73,6 +77,20 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
+
+// Before draft() for a custom object: sets plan->stored and plan->replaces if it exists. Releases
+// `lock` if it calls the conversion webhook.
+Task<Result<void>> read_custom(Core* core, const Target* target, Plan* plan,
+                               KeyedMutex::Lock* lock);
+// After admit() for a custom object: converts plan.op to the storage version, and removes it if it
+// then changes nothing.
+Result<void> to_storage(const Target& target, Plan& plan);
+// False if writing plan.replaces back might change the stored object, as migration tools intend.
+bool is_stored_as_read(const api::Resource& served, const Plan& plan);
+// Whether the request or the existing object is in another version than its CRD's storage version.
+bool changes_version(const api::Resource& served, const Plan& plan);
+// What `op` would store, with the revision that it replaces.
+ItemPtr uncommitted_item(const store::Op& op);
 
 // The first phase for each type of write; each sets plan.finish.
 Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
@@ -116,7 +134,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
                              const WriteContext& context, const Write* patch = nullptr);
 // Fails unless `doc` has the name that the URL has.
 Result<void> check_name(const Target& target, const Value& doc);
-// Validates a document in its storage version, and reports warnings.
+// Validates a document in the version keys::hub(), and reports warnings.
 Result<void> check_document(Call& call, const Value& doc, const Value* old);
 // Replaces the stored object with plan.document, or removes it if nothing blocks its pending
 // deletion.

@@ -27,8 +27,9 @@ Error terminating_definition() {
 void generate_name(Core& core, api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
   const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
   if (base.empty()) return;  // validation reports the missing name
-  metadata.set_name(base + core.env.random->name_suffix(kSuffixLength));
-  plan.name_generated = true;
+  // A draft that is repeated for a conversion must produce the same document.
+  if (!plan.name_suffix) plan.name_suffix = core.env.random->name_suffix(kSuffixLength);
+  metadata.set_name(base + *plan.name_suffix);
 }
 
 void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
@@ -65,9 +66,10 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   fill_system_fields(call.core, doc, strategy);
   SKIFF_CHECK(fill_status(*call.target.resource, strategy, doc));
   // A CRD may have a default for the status that was just removed.
-  if (call.resource.custom && api::apiextensionsv1::JSONSchemaProps(*call.resource.type->schema)
-                                  .properties()["status"]
-                                  .has_default())
+  if (call.resource.custom && is_storage_version(call.resource) &&
+      api::apiextensionsv1::JSONSchemaProps(*call.resource.type->schema)
+          .properties()["status"]
+          .has_default())
     SKIFF_CHECK(set_defaults(call.resource, doc));
   drop_disabled_fields(call, doc, nullptr);
   if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
@@ -93,7 +95,7 @@ Result<void> draft_create(Core& core, Write& write, const WriteContext& context,
 
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
   const api::Resource& served = *target.resource;
-  const api::Resource& stored = keys::stored(served);
+  const api::Resource& hub = keys::hub(served);
   if (served.custom && served.custom->terminating) return terminating_definition();
   if (!served.allows(api::kCreate)) return errors::method_not_allowed(served, "create");
   plan.operation = Operation::create;
@@ -127,9 +129,9 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   }
   if (keys::converts(served)) {
     to_stored(served, doc);
-    SKIFF_CHECK(set_defaults(stored, doc));
+    SKIFF_CHECK(set_defaults(hub, doc));
   }
-  Call call{core, target, stored, context, plan.dependencies};
+  Call call{core, target, hub, context, plan.dependencies};
   return run_mutating_plugins(call, doc, nullptr);
 }
 

@@ -152,7 +152,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const bool same_owners =
       !plan.managed_fields ||
       api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*item));
-  if (same && same_owners) {
+  if (same && same_owners) plan.managed_fields = std::string(managed_fields_of(*item));
+  if (same && same_owners && is_stored_as_read(call.resource, plan)) {
     plan.response = scale_of(*target.resource, item);
     return {};
   }

@@ -11,7 +11,6 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/api/sharing.hpp"
 #include "skiff/api/views/admission.hpp"
-#include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
@@ -88,16 +87,8 @@ Result<void> check_finalizers(const api::Resource& resource, const Value& doc, c
   return errors::invalid(resource, api::object_meta(doc).name(), problems);
 }
 
-// Storage version migration tools for CRDs rewrite every object unchanged.
-bool changes_storage_version(const Call& call, const Plan& plan) {
-  if (!call.resource.custom || call.resource.custom->stored != &call.resource) return false;
-  const auto stored = call.core.store.get(plan.replaces->key);
-  return stored && !scan::equals(scan::find((*stored)->value, {"apiVersion"}),
-                                 api::metav1::PartialObjectMetadata(plan.document).api_version());
-}
-
 // Whether the write changes nothing. If so, sets plan.response.
-bool respond_if_unchanged(const Value& old, Plan& plan) {
+bool respond_if_unchanged(const Call& call, const Value& old, Plan& plan) {
   bool same = false;
   // If memory is too short to compare them, the object counts as changed.
   (void)offload([&] {
@@ -105,8 +96,10 @@ bool respond_if_unchanged(const Value& old, Plan& plan) {
            (!plan.managed_fields ||
             api::equal_ignoring_timestamps(*plan.managed_fields, plan.decoded->managed_fields()));
   });
-  if (same) plan.response = plan.replaces;
-  return same;
+  if (same) plan.managed_fields.reset();  // keeps their timestamps
+  if (!same || !is_stored_as_read(call.resource, plan)) return false;
+  plan.response = plan.replaces;
+  return true;
 }
 
 Result<void> finish_update(Call& call, const Write&, Plan& plan) {
@@ -121,7 +114,7 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
   update_generation(call.resource, doc, old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (!changes_storage_version(call, plan) && respond_if_unchanged(old, plan)) return {};
+  if (respond_if_unchanged(call, old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
   return replace(call, plan);
 }
@@ -224,7 +217,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   }
   drop_disabled_fields(call, doc, &old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (respond_if_unchanged(old, plan)) return {};
+  if (respond_if_unchanged(call, old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
   if (const auto qos = api::qos_class(doc); sub == "resize" && qos != api::qos_class(old)) {
     api::FieldErrors problems;
@@ -246,7 +239,7 @@ bool decodes_to(const api::Resource& resource, Value raw, const Value& doc) {
 Result<void> draft_replacement(Core& core, const Target& target, const WriteContext& context,
                                const Value& managed_fields, Plan& plan) {
   const api::Resource& served = *target.resource;
-  const api::Resource& stored = keys::stored(served);
+  const api::Resource& hub = keys::hub(served);
   Value& doc = plan.document;
   SKIFF_CHECK(check_name(target, doc));
   const Value& old = plan.decoded->root();
@@ -262,7 +255,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   if (!keys::converts(served)) {
     SKIFF_CHECK(offload(
         [&] { api::align_equivalent(*served.type, doc, old, api::Equivalence::encoding); }));
-  } else if (!served.custom) {
+  } else {
     Value as_read = old;
     to_served(served, as_read);
     unchanged = decodes_to(served, as_read, doc);
@@ -276,11 +269,11 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     doc = old;
   } else if (keys::converts(served)) {
     to_stored(served, doc);
-    SKIFF_CHECK(set_defaults(stored, doc));
+    SKIFF_CHECK(set_defaults(hub, doc));
   }
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
   if (!target.subresource.empty()) return {};
-  Call call{core, target, stored, context, plan.dependencies};
+  Call call{core, target, hub, context, plan.dependencies};
   return run_mutating_plugins(call, doc, &old);
 }
 
@@ -307,7 +300,7 @@ Result<void> decode_replacement(const Target& target, const api::Type& type,
 Result<void> check_has_version(const Target& target, const Value& doc) {
   const api::Resource& served = *target.resource;
   const auto& version = api::object_meta(doc).resource_version();
-  if (!strategy_of(keys::stored(served)).needs_resource_version || target.subresource == "scale" ||
+  if (!strategy_of(keys::hub(served)).needs_resource_version || target.subresource == "scale" ||
       (!version.empty() && version != "0")) {
     return {};
   }
@@ -380,7 +373,7 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   auto item = find_replaced(core, target, plan);
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
-    const Strategy& strategy = strategy_of(keys::stored(served));
+    const Strategy& strategy = strategy_of(keys::hub(served));
     if (!strategy.create_on_update || !target.subresource.empty())
       return errors::not_found(served, target.name);
     const auto metadata = api::object_meta(write.object);

@@ -1,9 +1,7 @@
 // make_plan(): the stages of planning, and the webhook calls between them.
-#include "read/custom_versions.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
-#include "storage/conversion.hpp"
 #include "storage/keys.hpp"
 #include "write/plan.hpp"
 
@@ -26,18 +24,7 @@ bool may_turn_into_create(const Write& write) {
   if (!write.target.subresource.empty()) return false;
   if (write.type == Write::Type::patch) return write.patch_type == api::PatchType::apply;
   return write.type == Write::Type::update &&
-         strategy_of(keys::stored(*write.target.resource)).create_on_update;
-}
-
-// Converts the existing object to the API version of the request.
-Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
-  const Target& target = write->target;
-  const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
-  if (!item) co_return Result<void>();  // the draft step reports the error
-  std::vector<ItemPtr> items{served_item(*target.resource, *item)};
-  SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
-  plan->replaces = std::move(items.front());
-  co_return Result<void>();
+         strategy_of(keys::hub(*write.target.resource)).create_on_update;
 }
 
 Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
@@ -63,8 +50,7 @@ constexpr std::size_t kLargeWriteBytes = 128 * 1024;
 
 bool needs_external_admission(const Core& core, const Write& write) {
   if (!core.admission) return false;
-  return converts_by_webhook(*write.target.resource) ||
-         core.chain.has_hooks(operation_of(write), write.target) ||
+  return core.chain.has_hooks(operation_of(write), write.target) ||
          (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
 }
 
@@ -89,13 +75,30 @@ bool is_evaluated_last(const Plan& plan) {
   return plan.operation == Operation::create && !plan.is_object;
 }
 
+// Like draft(), but can be repeated if it fails for a pending conversion.
+Result<void> draft_repeatably(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  if (!converts_by_webhook(*write.target.resource)) return draft(core, write, context, plan);
+  Value request = write.object;
+  std::vector<std::string> warnings;
+  WriteContext attempt = context;
+  attempt.warnings = &warnings;
+  Result<void> drafted = draft(core, write, attempt, plan);
+  if (plan.conversions.is_pending()) {
+    write.object = std::move(request);
+  } else {
+    for (std::string& warning : warnings) context.warn(std::move(warning));
+  }
+  return drafted;
+}
+
 enum class Stage : std::uint8_t { requested, drafted, admitted, done };
 
-// Runs the stages after `stage` until the plan is done, or until admission has to suspend.
+// Runs the stages after `stage` until the plan is done, or until admission has to suspend. A
+// stage that fails for a pending conversion runs again in the next call.
 Result<void> advance_plan(Core& core, Write& write, const WriteContext& context, Plan& plan,
                           Stage& stage) {
   if (stage == Stage::requested) {
-    SKIFF_CHECK(draft(core, write, context, plan));
+    SKIFF_CHECK(draft_repeatably(core, write, context, plan));
     stage = Stage::drafted;
     if (plan.validation.with_hooks) return {};
   }
@@ -105,10 +108,11 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
     stage = Stage::admitted;
     if (plan.validation.suspended) return {};
   }
-  stage = Stage::done;
   if (plan.creates_with_version) {
     return bad_request("resourceVersion should not be set on objects to be created");
   }
+  if (write.target.resource->custom) SKIFF_CHECK(to_storage(write.target, plan));
+  stage = Stage::done;
   if (!is_evaluated_last(plan)) return {};
   // Another object of that name has not been admitted, so the commit must fail for it.
   const auto current = core.store.get(plan.replaces->key);
@@ -142,9 +146,8 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
   plan->validation.with_hooks = needs_external_admission(*core, *write);
-  if (core->admission && converts_by_webhook(*target.resource) &&
-      write->type != Write::Type::create) {
-    SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
+  if (target.resource->custom && write->type != Write::Type::create) {
+    SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
   }
   plan->work_bytes = size_of_work(*core, *write);
   // A CRD's schema can make a small object expensive.
@@ -152,21 +155,27 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   Stage stage = Stage::requested;
   const auto advance = [&] { return advance_plan(*core, *write, *context, *plan, stage); };
   for (;;) {
-    // A webhook may have enlarged the document. No step after admission uses a worker.
+    if (!keys.empty() && !*lock) *lock = co_await core->locks.lock_all(keys);
+    // A webhook may have enlarged the document. After admission, only to_storage() uses a worker.
     const bool large = std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes;
-    if (stage != Stage::admitted && (large || uses_schema)) {
+    const bool converts = changes_version(*target.resource, *plan);
+    Result<void> advanced;
+    if ((stage != Stage::admitted || converts) && (large || uses_schema)) {
       auto tenant = context->user ? tenant_of(context->user->name) : "";
       const auto placement = large ? StepPlacement::worker : StepPlacement::loop_first;
-      SKIFF_CO_CHECK(co_await run_offloading(std::move(tenant), advance, placement));
+      advanced = co_await run_offloading(std::move(tenant), advance, placement);
     } else {
-      SKIFF_CO_CHECK(advance());
+      advanced = advance();
     }
-    if (stage == Stage::done) co_return Result<void>();
+    if (stage == Stage::done || (!advanced && !plan->conversions.is_pending())) co_return advanced;
     // A webhook may write to the same object. The commit detects that.
     lock->reset();
+    if (!advanced) {
+      co_await plan->conversions.call_webhook(core->admission);
+      continue;
+    }
     const auto call_hooks = stage == Stage::drafted ? run_mutating_admission : resume_validation;
     SKIFF_CO_CHECK(co_await call_hooks(core, write, context, plan));
-    if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
   }
 }
 

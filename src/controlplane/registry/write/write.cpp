@@ -35,29 +35,29 @@ class WriteRequest {
   std::string body_;
 };
 
-Written write_result(const Target& target, const Plan& plan, const ItemPtr& item) {
-  Written out;
-  out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
-  out.created = plan.created;
-  out.removed = plan.removed;
-  out.returns_status = plan.removed && !delete_returns_object(*target.resource);
-  return out;
-}
-
-// Builds the response to a dry run or a no-op write.
-Written uncommitted_result(const Target& target, const Plan& plan) {
-  if (plan.response) {
-    Written out;
-    const bool stored = !plan.render && target.subresource != "scale" &&
-                        target.subresource != "token" && target.subresource != "eviction";
-    out.item = stored ? served_item(*target.resource, plan.response) : plan.response;
-    out.created = plan.created;
-    return out;
+// `item` is the committed one, or null for a dry run or a no-op write.
+Task<Result<Written>> write_result(Core* core, const Target* target, const Plan* plan,
+                                   ItemPtr item) {
+  const api::Resource& served = *target->resource;
+  if (plan->response) {
+    const ItemPtr& response = plan->response;
+    // In-process clients wait until their caches have reached the revision of a deletion.
+    item = item ? make_item(item->key, with_revision(response->value, item->modified),
+                            item->created, item->modified)
+                : served_item(served, response);
+  } else {
+    if (!item) item = uncommitted_item(*plan->op);
+    if (served.custom) {
+      std::atomic_ref(item->intact).store(true, std::memory_order_relaxed);  // it was just encoded
+      SKIFF_CO_CHECK(
+          co_await from_storage({core->admission}, target->resource, std::span(&item, 1)));
+    }
+    item = plan->render ? plan->render(*target, item) : served_item(served, item);
   }
-  const store::Op& op = *plan.op;
-  const Revision revision = op.expect.value_or(0);
-  std::string json = fill_slot({op.value, op.revision_slot}, revision);
-  return write_result(target, plan, make_item(op.key, std::move(json), 0, revision));
+  co_return Written{.item = std::move(item),
+                    .created = plan->created,
+                    .removed = plan->removed,
+                    .returns_status = plan->removed && !delete_returns_object(served)};
 }
 
 // Translates the store's error into upstream's message.
@@ -71,7 +71,7 @@ Error to_api_error(const Core& core, const api::Resource& served, const Plan& pl
       return errors::not_found(served, name);
     case Code::already_exists: {
       Error e = errors::already_exists(served, name);
-      if (plan.name_generated) {
+      if (plan.name_suffix) {
         e.message += ", the server was not able to generate a unique name for the object";
       }
       const auto item = core.store.get(key);
@@ -91,7 +91,7 @@ Error to_api_error(const Core& core, const api::Resource& served, const Plan& pl
 // up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const Write& write, const Plan& plan, const Error& error) {
   if (error.code != Code::already_exists) return store::is_rejection(error);
-  return plan.name_generated || write.type != Write::Type::create;
+  return plan.name_suffix || write.type != Write::Type::create;
 }
 
 // A dry run and a token request never commit. The commit of an eviction would not notice a
@@ -152,7 +152,7 @@ Result<std::vector<store::Op>> take_transaction(Core& core, const WriteContext& 
 }
 
 void schedule_expiry(Core& core, const Target& target, const Plan& plan, const store::Item& item) {
-  if (plan.removed || !strategy_of(keys::stored(*target.resource)).expires) return;
+  if (plan.removed || !strategy_of(keys::hub(*target.resource)).expires) return;
   core.expiry.schedule(item, core.options.event_ttl);
 }
 
@@ -193,7 +193,8 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       const Result<ItemPtr>& committed = results.front();
       if (committed) {
         schedule_expiry(*core, write.target, plan, **committed);
-        co_return write_result(write.target, plan, *committed);
+        lock.reset();
+        co_return co_await write_result(core, &write.target, &plan, *committed);
       }
       if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {
         co_return to_api_error(*core, *write.target.resource, plan, key, committed.error());
@@ -213,7 +214,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       if (was_current || core->store.revision() == planned_at) {
         if (core->work.add(plan.work_bytes)) co_await yield();
         if (!planned) co_return planned.error();
-        co_return uncommitted_result(write.target, plan);
+        co_return co_await write_result(core, &write.target, &plan, nullptr);
       }
     }
     SKIFF_CO_TRY(write, request.copy());

@@ -1,0 +1,70 @@
+// status.storedVersions of a CustomResourceDefinition.
+#include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/controlplane/registry/scan.hpp"
+#include "storage/keys.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::crds {
+namespace {
+
+using Definition = api::apiextensionsv1::CustomResourceDefinition;
+
+std::set<std::string> version_names(Definition crd) {
+  std::set<std::string> names;
+  for (const auto version : crd.spec().versions()) names.insert(version.name());
+  return names;
+}
+
+bool has_webhook(Definition crd) {
+  return crd.spec().conversion().strategy() ==
+         api::apiextensionsv1::ConversionStrategyType::kWebhook;
+}
+
+}  // namespace
+
+Result<std::set<std::string>> versions_in_use(const Core& core, std::string_view group,
+                                              std::string_view plural) {
+  const auto range = store::Range::prefix(keys::of(group, plural, "", ""));
+  SKIFF_TRY(const store::Page page, core.store.range(range, 0, 0, store::Detail::summary));
+  std::set<std::string_view> quoted;
+  for (const ItemPtr& item : page.items) quoted.insert(quoted_api_version(*item));
+  std::set<std::string> names;
+  for (const std::string_view text : quoted) {
+    if (const auto parsed = api::GroupVersion::parse(scan::text(text)))
+      names.insert(parsed->version);
+  }
+  return names;
+}
+
+void add_stored_version(Value& doc, const std::string& name) {
+  const auto stored = api::edit<Definition>(doc).status().stored_versions();
+  if (!stored.view().contains(name)) stored.add(name);
+}
+
+// Objects may still be stored in any version that has ever been the storage version.
+Result<void> on_create(Call&, Value& doc) {
+  // Validation rejects a second storage version.
+  const auto version =
+      Definition(doc).spec().versions().find_if([](auto v) { return v.storage(); });
+  if (version.is_set()) add_stored_version(doc, std::string(version.name()));
+  return {};
+}
+
+// With a conversion webhook, a server of 0.1.0 stores any version, also during a rolling upgrade.
+// Validation rejects the removal of a version that is added here.
+Result<void> on_update(Call& call, Value& doc, const Value& old) {
+  SKIFF_CHECK(on_create(call, doc));
+  const Definition before(old);
+  const bool had_webhook = has_webhook(before), keeps_webhook = has_webhook(Definition(doc));
+  if (!had_webhook && !keeps_webhook) return {};
+  const auto old_names = version_names(before), names = version_names(Definition(doc));
+  if (had_webhook == keeps_webhook && old_names == names) return {};
+  SKIFF_TRY(const auto used,
+            versions_in_use(call.core, before.spec().group(), before.spec().names().plural()));
+  for (const std::string& name : used) {
+    if (old_names.contains(name) || names.contains(name)) add_stored_version(doc, name);
+  }
+  return {};
+}
+
+}  // namespace skiff::registry::crds
