@@ -72,7 +72,7 @@ class AdmissionPlugin {
   // lock held. May change `context`. An error fails the write.
   virtual Task<Result<void>> prepare(const Registry::Write* write, WriteContext* context);
 
-  // Whether mutate() and validate() are called for a kind, given in its storage version.
+  // Whether mutate() and validate() are called for a kind; a built-in one is given as stored.
   virtual bool handles(const api::Resource& stored) const;
   // May change request.object, which is a Binding or the object itself; it is not called for other
   // subresources or deletions. May be repeated on its own result.
@@ -115,7 +115,7 @@ class Admission {
   // The plugins to add to the registry's own. Those of one position run in the given order.
   virtual std::vector<PluginEntry> plugins() = 0;
 
-  // Converts documents to the version `to` with the CRD's conversion webhook.
+  // Converts documents to the version `to` with the CRD's conversion webhook. See versions.hpp.
   virtual Task<Result<std::vector<Value>>> convert(api::ResourcePtr to,
                                                    std::vector<Value> documents) = 0;
 };

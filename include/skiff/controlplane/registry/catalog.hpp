@@ -30,7 +30,7 @@ class Catalog {
                              std::string_view kind);
   // Looks up the storage version.
   api::ResourcePtr stored(std::string_view group, std::string_view plural);
-  // The other versions and groups in which the same objects are served.
+  // The other versions and groups of the same objects, including those that a CRD does not serve.
   std::vector<api::ResourcePtr> equivalent_resources(const api::Resource& resource);
   // Built-in kinds first, in discovery's order; custom ones by group.
   std::vector<api::ResourcePtr> all();

@@ -253,7 +253,7 @@ class Registry {
   Task<std::vector<Result<Written>>> batch(std::vector<Write> writes, WriteContext context);
 
   // Reads. An expired continue token fails with a cause "Continue", whose message is a token for
-  // continuing the list inconsistently.
+  // continuing the list inconsistently. get() and list() are only for built-in kinds.
   Result<ItemPtr> get(const Target& target, const ListOptions& options = {}) const;
   Result<Listing> list(const Target& target, const ListOptions& options) const;
   // `detail` applies to the initial events.
@@ -291,7 +291,7 @@ class Registry {
 // The object of an item, shared with every other reader in this process. Thread-safe.
 ObjectPtr object_of(const ItemPtr& item);
 
-// Turns a document of `from` into one of `to`, another version of the same kind.
+// Turns a document of `from` into one of `to`, another version of the same built-in kind.
 void convert(const api::Resource& from, const api::Resource& to, Value& doc);
 
 // Standard errors, such as `deployments.apps "web" not found`.

@@ -10,10 +10,11 @@ namespace skiff::registry {
 // The store keys of the object that `target` names, or else of its collection.
 store::Range key_range(const Target& target);
 
-// Whether the objects of `served` are stored under another group or version.
+// Whether the objects of a built-in kind are stored under another group or version.
 bool is_stored_as_other(const api::Resource& served);
 
 // Returns a stored item as `served` shows it, or a valid substitute if the record is corrupt.
+// Only for built-in kinds; see versions.hpp.
 ItemPtr checked_item(const api::Resource& served, const ItemPtr& item);
 
 // For PagingOptions::summarize: what tables, selectors and metadata lists need of a large object.
