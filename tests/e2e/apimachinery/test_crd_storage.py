@@ -12,11 +12,14 @@ from widgets import Widgets, conversion_webhook
 
 
 @pytest.fixture(scope="module")
-def server():
+def server(hook):
     """With what tests/upgrade/custom_versions.py has recorded."""
     server = Server("--node-name", "one", *NO_NODE)
     run("tar", "-xf", ROOT / "tests/upgrade/formats/1/custom_versions.tar.xz", "-C", server.data)
-    return server.start()
+    recorded = Widgets(server.start().api, "example.com")
+    assert recorded.spec("v1") == {"size": 3}, "the recorded webhook is gone, and is not needed"
+    recorded.define(hook)  # the garbage collector waits for it
+    return server
 
 
 @pytest.fixture(scope="module")
@@ -40,8 +43,7 @@ def migrate(w):
 def test_the_objects_of_0_1_0_are_listed_in_stored_versions_until_they_are_migrated(server, hook):
     w = Widgets(server.api, "example.com")
     wait_for("v1", lambda: w.stored_versions() == ["v1", "v2"])
-    assert w.spec("v1") == {"size": 3}, "the recorded webhook is gone, and is not needed"
-    assert w.define(hook).spec("v2")["replicas"] == 3
+    assert w.spec("v2")["replicas"] == 3
     server.api.patch("crd", w.crd, {"status": {"storedVersions": ["v2"]}}, subresource="status")
     with pytest.raises(ApiError, match="422.*storedVersions"):
         w.define(versions=["v2"])
