@@ -107,6 +107,11 @@ void check_server(const cmdutil::ClusterStatus& server, Health& out) {
     out.warnings.push_back(
         {failure, "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
+  for (const auto& failure : server.webhook_troubles) {
+    out.warnings.push_back({failure,
+                            "check the webhook's pods, Service and caBundle; the next successful "
+                            "call ends this warning"});
+  }
   constexpr std::int64_t kSlowIterationMs = 250;
   // A long event loop iteration delays all requests.
   const std::int64_t longest_ms = server.longest_turn_ms;
