@@ -138,6 +138,19 @@ def test_a_deletion_in_another_version_reports_the_stored_object(admin, w):
     assert events(admin, w.v2, created, 1) == [("DELETED", "a", created["spec"])]
 
 
+def test_a_watch_ends_with_its_version_or_its_definition(admin, w, hook):
+    admin.create(w.new("v2", replicas=1))
+    for kind, remove, last in (
+        (w.v1, lambda: w.define(hook, unserved=["v1"]), []),
+        (w.v2, lambda: admin.delete("crd", w.crd), ["DELETED"]),
+    ):
+        wait_for("upstream's watch cache", lambda: admin.request("GET", admin.path(kind)).status == 200)
+        stream = admin.watch(kind, resourceVersion="0")
+        assert next(stream)["type"] == "ADDED"
+        remove()
+        assert [event["type"] for event in stream] == last
+
+
 def test_no_bookmark_overtakes_a_conversion(admin, w, hook):
     since, released = admin.get(w.v1, None), threading.Event()
     hook.works = lambda: released.wait(TIMEOUT)

@@ -15,6 +15,7 @@
 #include "skiff/lib/http/channels.hpp"
 #include "skiff/lib/http/query_flag.hpp"
 #include "skiff/lib/http/websocket.hpp"
+#include "skiff/storage/store/watches.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -29,6 +30,8 @@ constexpr std::size_t kMinEventsForRate = 8;       // minimum sample for a rate 
 constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
 constexpr Duration kBusyPeriod = std::chrono::seconds(1);
 constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
+// As upstream, for the events that precede the removal of a CRD, such as its objects' deletions.
+constexpr Duration kDrainAfterRemoval = std::chrono::seconds(1);
 
 // The WebSocket transport of a watch, which the fabric8 Java client and browsers use. Each event is
 // one message: text for JSON, and binary for protobuf. Use only on the event loop.
@@ -162,9 +165,34 @@ class WatchSession {
     stopped_->notify_all();
   }
 
-  Task<void> run() { return socket_ ? race(socket_->wait_for_close(), send_all()) : send_all(); }
+  // Calls stop() once the CRD or the version of `custom` is no longer served. Call before run().
+  void follow_definition(registry::Registry& registry, api::ResourcePtr custom,
+                         const Executor& executor) {
+    if (!stopped_) stopped_ = std::make_unique<Signal>(executor);
+    registry_ = &registry;
+    custom_ = std::move(custom);
+  }
+
+  Task<void> run() {
+    Task<void> sending = custom_ ? race(send_all(), stop_when_removed()) : send_all();
+    return socket_ ? race(socket_->wait_for_close(), std::move(sending)) : std::move(sending);
+  }
 
  private:
+  // Runs until it is cancelled.
+  Task<void> stop_when_removed() {
+    const api::Resource& r = *custom_;
+    store::KeyWatch definition(clock_, registry_->store(),
+                               fmt::format("{}{}.{}", registry::kCrdKeys, r.plural, r.group));
+    for (;;) {
+      if (!registry_->catalog().find(r.group, r.version, r.plural)) {
+        co_await clock_.sleep_for(kDrainAfterRemoval);
+        stop();
+      }
+      co_await definition.changed();
+    }
+  }
+
   Task<void> send_all() {
     if (expired_) {
       co_await write(error_event(response_format_.form, *expired_));
@@ -299,6 +327,8 @@ class WatchSession {
   Mutex write_mutex_;
   std::unique_ptr<Signal> stopped_;  // see register_in()
   std::unordered_set<WatchSession*>* sessions_ = nullptr;
+  registry::Registry* registry_ = nullptr;  // see follow_definition()
+  api::ResourcePtr custom_;
   WatchThrottle& throttle_;
   EventCache& protobuf_events_;
   Pacer& pacer_;
@@ -394,6 +424,7 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
                                                 std::move(watcher), format, bookmark_interval_, end,
                                                 throttle_, protobuf_events_, registry_.pacer());
   if (requires_leader) session->register_in(requiring_leader_, env_.executor);
+  if (c->resource->custom) session->follow_definition(registry_, c->resource, env_.executor);
   co_return session;
 }
 
