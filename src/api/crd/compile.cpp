@@ -4,6 +4,7 @@
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -114,6 +115,14 @@ std::vector<std::string> members_of(std::string_view path) {
   return parsed ? parsed->members() : std::vector<std::string>();
 }
 
+// As upstream, only dots have a meaning in these paths. Empty if no object can be that deep.
+std::vector<std::string> scale_members_of(std::string_view path) {
+  if (!path.starts_with('.')) return {};
+  const auto names = split(path.substr(1), '.');
+  if (names.size() > kMaxObjectDepth) return {};
+  return std::vector<std::string>(names.begin(), names.end());
+}
+
 std::span<const Column> columns_of(Definition& d, CustomResourceDefinitionVersion version) {
   std::vector<Column>& out = d.columns.emplace_back();
   out.push_back({.name = "Name",
@@ -180,9 +189,9 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
     }
   }
   const auto scale = version.subresources().scale();
-  k.spec_replicas = members_of(scale.spec_replicas_path());
-  k.status_replicas = members_of(scale.status_replicas_path());
-  k.label_selector = members_of(scale.label_selector_path());
+  k.spec_replicas = scale_members_of(scale.spec_replicas_path());
+  k.status_replicas = scale_members_of(scale.status_replicas_path());
+  k.label_selector = scale_members_of(scale.label_selector_path());
   for (const auto f : version.selectable_fields()) {
     const auto& path = f.json_path();
     k.selectable.push_back({path.substr(path.starts_with('.') ? 1 : 0), members_of(path)});

@@ -106,6 +106,15 @@ def test_a_scale_uses_the_paths_of_its_version(admin, w):
     assert w.spec("v2")["replicas"] == 4 and managers(admin.get(w.v2, "a")) == ["e2e"]
 
 
+def test_a_missing_count_is_not_taken_for_zero(admin, w):
+    admin.create(w.new("v2", color="red"))
+    path = admin.path(w.v1, "a", subresource="scale")
+    admin.expect(500, "GET", path)
+    admin.expect(400, "PATCH", path, {})
+    admin.expect(200, "PATCH", path, {"spec": {"replicas": 0}})
+    assert w.spec("v2")["replicas"] == 0
+
+
 def test_selectors_see_converted_objects(admin, w):
     for name, count in zip("abcd", (1, 2, 1, 2)):
         admin.create(w.new("v2", name, {"version": "v2"}, replicas=count))

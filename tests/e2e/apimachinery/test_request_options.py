@@ -209,6 +209,15 @@ def test_a_custom_resource_may_have_only_a_scale_subresource(admin):
         admin.expect(status, "PATCH", fleets + "/a/scale", {"spec": {"replicas": replicas}})
 
 
+@pytest.mark.parametrize("kind, path", [("Raft", ".pools[0].size"), ("Barge", ".a" * 70)], ids=["index", "long"])
+def test_the_path_of_a_scale_is_split_at_dots(admin, kind, path):
+    scale = {"specReplicasPath": ".spec" + path, "statusReplicasPath": ".status.size"}
+    establish(admin, crd(kind, crd_version(subresources={"scale": scale}), group="x.io"))
+    admin.post(admin.path(kind), "a", apiVersion="x.io/v1", kind=kind, spec={"pools": [{"size": 1}]})
+    assert admin.patch(kind, "a", {"spec": {"replicas": 2}}, subresource="scale")["spec"] == {"replicas": 2}
+    assert admin.get(kind, "a")["spec"]["pools"] == [{"size": 1}]
+
+
 def test_a_crd_gets_a_name_that_an_update_frees(admin):
     admin.create(crd("Boot", group="x.io", names={"shortNames": ["bt"]}))
     admin.wait("crd", "boots.x.io", lambda one: "ShortNamesConflict" in str(one))

@@ -144,8 +144,12 @@ Result<ItemPtr> find_newest(const Core& core, const Target& target, const ListOp
 }
 
 // `item` is in the served version.
-ItemPtr get_response(const Target& target, const ItemPtr& item) {
-  return target.subresource == "scale" ? scale_of(*target.resource, item) : item;
+Result<ItemPtr> get_response(const Target& target, const ItemPtr& item) {
+  if (target.subresource != "scale") return item;
+  SKIFF_TRY(const bool has_count, has_replicas(*target.resource, item));
+  if (has_count) return scale_of(*target.resource, item);
+  return errors::internal(fmt::format("the spec replicas field \".{}\" does not exist",
+                                      join(target.resource->custom->spec_replicas, ".")));
 }
 
 // For reads at an exact revision, from which an undo would restore objects without their fields.
@@ -468,6 +472,21 @@ const Value& value_at(const Value& root, const std::vector<std::string>& path) {
 }
 
 }  // namespace
+
+Result<bool> has_replicas(const api::Resource& resource, const ItemPtr& item) {
+  if (!resource.custom) return true;
+  const std::vector<std::string>& path = resource.custom->spec_replicas;
+  if (path.empty()) return errors::internal("the CRD's specReplicasPath has too many steps");
+  const ObjectPtr object = object_of(item);
+  const Value* here = &object->root();
+  for (const std::string& name : path) {
+    if (!here->is_object())
+      return errors::internal("specReplicasPath: the parent of " + name + " is not an object");
+    here = &(*here)[name];
+    if (here->is_null()) return false;
+  }
+  return true;
+}
 
 ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item) {
   const ObjectPtr object = object_of(item);

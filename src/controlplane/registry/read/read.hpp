@@ -25,5 +25,8 @@ Result<Revision> parse_revision(std::string_view text);
 
 // The autoscaling/v1 Scale of a workload.
 ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item);
+// Whether the object behind a Scale has a desired count, which a custom object may lack. Fails with
+// internal if setting one would overwrite other content.
+Result<bool> has_replicas(const api::Resource& resource, const ItemPtr& item);
 
 }  // namespace skiff::registry

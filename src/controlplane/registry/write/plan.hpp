@@ -136,6 +136,8 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
 Result<void> check_name(const Target& target, const Value& doc);
 // Validates a document in the version keys::hub(), and reports warnings.
 Result<void> check_document(Call& call, const Value& doc, const Value* old);
+// The Scale that a patch starts from. If the object has no count, the patch must set one.
+Result<Value> scale_to_patch(const api::Resource& served, const ItemPtr& item);
 // Replaces the stored object with plan.document, or removes it if nothing blocks its pending
 // deletion.
 Result<void> replace(Call& call, Plan& plan);

@@ -7,6 +7,8 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/null_fields.hpp"
+#include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
@@ -103,7 +105,22 @@ const std::vector<std::string>& replicas_path(const api::Resource& resource) {
   return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
 }
 
+// As upstream, a patch finds this count in the Scale of an object that has none.
+constexpr std::int64_t kNoReplicas = INT32_MIN;
+
+Error missing_replicas(const api::Resource& resource) {
+  return bad_request(fmt::format("the spec replicas field \".{}\" cannot be empty",
+                                 join(replicas_path(resource), ".")));
+}
+
 }  // namespace
+
+Result<Value> scale_to_patch(const api::Resource& served, const ItemPtr& item) {
+  SKIFF_TRY(const bool has_count, has_replicas(served, item));
+  Value scale = object_of(scale_of(served, item))->root();
+  if (!has_count) api::edit<Scale>(scale).spec().set_replicas(kNoReplicas);
+  return scale;
+}
 
 Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
                          const Value& request, Plan& plan) {
@@ -119,6 +136,8 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
       .set_api_version(api::api_version_of(served))
       .set_kind(served.kind)
       .set_metadata(scale.metadata());
+  SKIFF_TRY(const bool has_count, has_replicas(served, plan.replaces));
+  if (!has_count && scale.spec().json()[kReplicas].is_null()) return missing_replicas(served);
   // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
   if (const Value& replicas = scale.spec().json()[kReplicas]; !replicas.is_null()) {
     Value* at = &config;
@@ -138,6 +157,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const Target& target = write.target;
   const ItemPtr& item = plan.replaces;
   const std::int64_t replicas = Scale(plan.document).spec().replicas();
+  SKIFF_TRY(const bool has_count, has_replicas(*target.resource, item));
+  if (!has_count && replicas == kNoReplicas) return missing_replicas(*target.resource);
   api::FieldErrors problems;
   if (!target.resource->custom)
     api::validate_metadata(*target.resource, plan.document, nullptr, problems);
@@ -160,7 +181,12 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   if (!same) {
     *at = replicas;
     edit_metadata(doc).set_generation(api::object_meta(doc).generation() + 1);
-    if (target.resource->custom) SKIFF_CHECK(check_document(call, doc, &old->root()));
+  }
+  if (!same && target.resource->custom) {
+    SKIFF_CHECK(check_document(call, doc, &old->root()));
+    // The schema may lack the path, or have defaults in a parent that the count has created.
+    SKIFF_CHECK(offload([&] { return api::decode(*call.resource.type, doc, nullptr); }));
+    if (is_storage_version(call.resource)) SKIFF_CHECK(set_defaults(call.resource, doc));
   }
   Plan changed;
   changed.replaces = item;

@@ -485,10 +485,12 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
     if (!plan.replaces) return draft_new(core, target, context, plan);
   } else if (!plan.replaces) {
     return errors::not_found(served, target.name);
+  } else if (target.subresource == "scale") {
+    SKIFF_TRY(const Value base, scale_to_patch(served, plan.replaces));
+    SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, base, plan); }));
   } else {
-    const bool scale = target.subresource == "scale";
-    const ObjectPtr base = scale ? object_of(scale_of(served, plan.replaces)) : plan.decoded;
-    SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, base->root(), plan); }));
+    SKIFF_CHECK(
+        offload([&] { return patch_document(target, *type, write, plan.decoded->root(), plan); }));
   }
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
