@@ -106,6 +106,15 @@ def test_a_scale_uses_the_paths_of_its_version(admin, w):
     assert w.spec("v2")["replicas"] == 4 and managers(admin.get(w.v2, "a")) == ["e2e"]
 
 
+def test_a_missing_count_is_not_taken_for_zero(admin, w):
+    admin.create(w.new("v2", color="red"))
+    path = admin.path(w.v1, "a", subresource="scale")
+    admin.expect(500, "GET", path)
+    admin.expect(400, "PATCH", path, {})
+    admin.expect(200, "PATCH", path, {"spec": {"replicas": 0}})
+    assert w.spec("v2")["replicas"] == 0
+
+
 def test_selectors_see_converted_objects(admin, w):
     for name, count in zip("abcd", (1, 2, 1, 2)):
         admin.create(w.new("v2", name, {"version": "v2"}, replicas=count))
@@ -136,6 +145,19 @@ def test_a_deletion_in_another_version_reports_the_stored_object(admin, w):
     created = admin.create(w.new("v2", tier="gold"))
     admin.delete(w.v1, "a")
     assert events(admin, w.v2, created, 1) == [("DELETED", "a", created["spec"])]
+
+
+def test_a_watch_ends_with_its_version_or_its_definition(admin, w, hook):
+    admin.create(w.new("v2", replicas=1))
+    for kind, remove, last in (
+        (w.v1, lambda: w.define(hook, unserved=["v1"]), []),
+        (w.v2, lambda: admin.delete("crd", w.crd), ["DELETED"]),
+    ):
+        wait_for("upstream's watch cache", lambda: admin.request("GET", admin.path(kind)).status == 200)
+        stream = admin.watch(kind, resourceVersion="0")
+        assert next(stream)["type"] == "ADDED"
+        remove()
+        assert [event["type"] for event in stream] == last
 
 
 def test_no_bookmark_overtakes_a_conversion(admin, w, hook):
