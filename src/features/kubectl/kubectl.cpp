@@ -4,6 +4,7 @@
 #include <map>
 
 #include "output.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/terminal.hpp"
@@ -21,7 +22,27 @@ const VerbEntry* verb_named(const std::string& name) {
 // The first argument, or a verb further on when flags come before it (`-n x get pods`).
 std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   if (args.empty() || !args.front().starts_with('-')) return args.begin();
-  return std::ranges::find_if(args, verb_named);
+  // The value of one of these may be the name of a verb: `-n logs get pods`.
+  constexpr std::string_view kFlagsWithNames =
+      "-n --namespace --context --kubeconfig --cluster --user --as -l --selector -c --container "
+      "-f --filename";
+  const auto before = std::ranges::adjacent_find(args, [&](const auto& previous, const auto& word) {
+    return verb_named(word) != nullptr && !lists_verb(kFlagsWithNames, previous);
+  });
+  return before == args.end() ? before : before + 1;
+}
+
+// Takes effect while the flags are parsed, so that it applies to every verb.
+void add_verbosity_flag(cmdutil::Flags& flags) {
+  const auto set_verbosity = [](std::string_view text) -> Result<std::int64_t> {
+    constexpr std::int64_t kLogsRequests = 6;
+    const auto level = parse_integer(text);
+    if (!level) return bad_request("expected a number");
+    if (*level >= kLogsRequests) log::set_level(log::Level::debug);
+    return *level;
+  };
+  flags.value<std::int64_t>("v", 0, "LEVEL", "from 6 on, log the method and URL of each request",
+                            set_verbosity, 'v');
 }
 
 std::string usage_text() {
@@ -171,6 +192,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
   }
   Request request{.verb = verb, .after_dashes = std::move(after_dashes), .options = {&line, verb}};
   if (request.verb == "kustomize") return kustomize_unavailable();
+  add_verbosity_flag(line);
   if (request.verb == "config") return config_main(line, std::move(request));
   const VerbEntry* entry = verb_named(verb);
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {

@@ -40,6 +40,31 @@ Result<void> add_document(const Value& document, std::vector<Value>& out) {
   return {};
 }
 
+// JSON objects that follow each other, as jq prints them; nullopt if `text` is anything else.
+std::optional<std::vector<Value>> parse_json_stream(std::string_view text,
+                                                    api::ParseLimits limits) {
+  std::vector<Value> out;
+  std::size_t begin = 0;
+  std::int64_t depth = 0;
+  bool in_string = false;
+  for (std::size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '"') {
+      in_string = !in_string;
+    } else if (in_string) {
+      if (text[i] == '\\') ++i;
+    } else if (text[i] == '{') {
+      ++depth;
+    } else if (text[i] == '}' && --depth == 0) {
+      Result<Value> object = api::parse_json(text.substr(begin, i + 1 - begin), limits);
+      if (!object) return std::nullopt;
+      out.push_back(std::move(*object));
+      begin = i + 1;
+    }
+  }
+  if (!trim(text.substr(begin), " \t\r\n").empty()) return std::nullopt;
+  return out;
+}
+
 Result<void> list_manifests(const fs::path& directory, bool recursive,
                             std::vector<std::string>& out) {
   SKIFF_TRY(const auto names, files::list(directory));
@@ -67,11 +92,28 @@ std::vector<std::string> expand_pattern(const std::string& path) {
   return out;
 }
 
-Task<Result<http::ClientResponse>> get_with_redirects(http::Client* client, std::string url) {
+// Removes USER:PASSWORD@ from `url`. Returns the Authorization header for it, or "".
+Result<std::string> take_credentials(std::string& url) {
+  const std::size_t begin = url.find("://") + 3;
+  const std::size_t at = url.rfind('@', url.find_first_of("/?#", begin));
+  if (at == url.npos) return std::string();
+  const std::string user = url.substr(begin, at - begin);
+  url.erase(begin, user.size() + 1);
+  const auto decoded = http::percent_decode(user.find(':') == user.npos ? user + ":" : user);
+  if (!decoded) return bad_request("invalid user or password for " + url);
+  return "Basic " + base64_encode(*decoded);
+}
+
+Task<Result<http::ClientResponse>> get_with_redirects(http::Client* client, std::string url,
+                                                      std::string authorization) {
+  const std::string first = url;
   constexpr int kMaxRedirects = 10;
   for (int i = 0; i < kMaxRedirects; ++i) {
     http::ClientRequest request{.url = url, .timeout = 10min, .max_body = kMaxManifestBytes};
     http::allow_proxy(request);
+    if (!authorization.empty() && http::same_origin(first, url)) {
+      request.headers.add("Authorization", authorization);
+    }
     SKIFF_CO_TRY(auto response, co_await client->request(std::move(request)));
     const std::string location(response.headers.get("Location"));
     if (response.status / 100 != 3 || location.empty()) co_return response;
@@ -81,11 +123,12 @@ Task<Result<http::ClientResponse>> get_with_redirects(http::Client* client, std:
   co_return bad_request("too many redirects");
 }
 
-Task<Result<std::string>> download_manifest(Env env, std::string url) {
+Task<Result<std::string>> download_manifest(Env env, std::string url, std::string authorization) {
   constexpr int kAttempts = 3;
   http::Client client(env);  // trusts the system's CAs, and has none of the cluster's credentials
   for (int attempt = 1;; ++attempt) {
-    auto response = co_await get_with_redirects(&client, url.substr(0, url.find('#')));
+    auto response =
+        co_await get_with_redirects(&client, url.substr(0, url.find('#')), authorization);
     if (response && response->status == 200) co_return std::move(response->body);
     if (attempt == kAttempts || (response && response->status < 500)) {
       co_return bad_request(fmt::format(
@@ -108,7 +151,12 @@ Task<Result<std::string>> read_whole_input(Executor executor) {
 Task<Result<std::vector<Value>>> read_source(Session* s, std::string source) {
   const bool is_url = source.starts_with("http://") || source.starts_with("https://");
   if (!is_url && source != "-") co_return read_manifests(source, s->request.recursive);
-  auto reading = is_url ? download_manifest(s->env, source) : read_whole_input(s->env.executor);
+  std::string authorization;
+  if (is_url) {
+    SKIFF_CO_TRY(authorization, take_credentials(source));
+  }
+  auto reading =
+      is_url ? download_manifest(s->env, source, authorization) : read_whole_input(s->env.executor);
   SKIFF_CO_TRY(const std::string text, co_await std::move(reading));
   co_return annotate(parse_manifests(text), "error parsing " + (is_url ? source : "STDIN"));
 }
@@ -154,10 +202,15 @@ Result<void> complete_manifest(const Session& s, Value& document) {
 }  // namespace
 
 Result<std::vector<Value>> parse_manifests(std::string_view text) {
-  SKIFF_TRY(const auto documents,
-            api::parse_yaml_stream(text, {kMaxManifestBytes, api::kStoredLimits.max_depth}));
+  const api::ParseLimits limits{kMaxManifestBytes, api::kStoredLimits.max_depth};
+  Result<std::vector<Value>> documents = api::parse_yaml_stream(text, limits);
+  if (!documents) {
+    auto objects = parse_json_stream(text, limits);
+    if (!objects) return documents.error();
+    documents = std::move(*objects);
+  }
   std::vector<Value> out;
-  for (const Value& document : documents) SKIFF_CHECK(add_document(document, out));
+  for (const Value& document : *documents) SKIFF_CHECK(add_document(document, out));
   return out;
 }
 

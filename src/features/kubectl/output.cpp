@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "kyaml.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/kubectl/flag_values.hpp"
@@ -26,6 +27,18 @@ void drop_managed_fields(Value& document) {
 
 std::string value_text(const Value& v) {
   return v.is_string() ? v.as_string() : api::to_json(api::with_sorted_keys(v));
+}
+
+// Custom columns show maps and lists as Go prints them: map[a:1 b:[x y]].
+std::string column_text(const Value& v) {
+  if (v.is_null()) return "<nil>";
+  if (!v.is_object() && !v.is_array()) return value_text(v);
+  std::vector<std::string> parts;
+  for (const Value& item : v.items()) parts.push_back(column_text(item));
+  for (const auto& [key, member] : v.members()) {
+    parts.push_back(std::string(key) + ":" + column_text(member));
+  }
+  return (v.is_object() ? "map[" : "[") + join(parts, " ") + "]";
 }
 
 // A path that fails for an index beyond a list, where JsonPath only finds nothing. Scripts rely on
@@ -214,10 +227,10 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
   for (const Value& item : items_of(document)) {
     Row& row = rows.emplace_back();
     for (const auto& [name, path] : columns) {
-      std::string text;
+      std::vector<std::string> cells;
       SKIFF_TRY(const auto found, path.find(item));
-      for (const Value* v : found) text += (text.empty() ? "" : ",") + value_text(*v);
-      row.push_back(found.empty() ? "<none>" : text);
+      for (const Value* v : found) cells.push_back(column_text(api::with_sorted_keys(*v)));
+      row.push_back(found.empty() ? "<none>" : join(cells, ","));
     }
   }
   return format_table(rows);
@@ -328,12 +341,13 @@ Result<std::string> execute_jsonpath(const std::string& text, const Value& docum
 Result<std::string> render(const std::string& format, const Value& given, bool show_managed_fields,
                            bool headers) {
   Value document = given;
-  if (!show_managed_fields && (format == "json" || format == "yaml")) drop_managed_fields(document);
+  if (!show_managed_fields && lists_verb("json yaml kyaml", format)) drop_managed_fields(document);
   const std::size_t equals = format.find('=');
   const std::string name = format.substr(0, equals);
   const std::string argument = equals == std::string::npos ? "" : format.substr(equals + 1);
   if (name == "json") return go_json(document, 4) + "\n";
   if (name == "yaml") return api::to_yaml(document);
+  if (name == "kyaml") return to_kyaml(document);
   if (name == "name") {
     std::string out;
     for (const Value& item : items_of(document)) {
@@ -354,7 +368,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +
                      "\", allowed formats are: custom-columns,custom-columns-file,"
-                     "json,jsonpath,jsonpath-file,name,wide,yaml");
+                     "json,jsonpath,jsonpath-file,kyaml,name,wide,yaml");
 }
 
 std::string error_line(const Error& error) {

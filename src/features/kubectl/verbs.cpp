@@ -130,7 +130,7 @@ void add_flags(cmdutil::Flags& f, Request& r) {
   if (!is_verb("api-versions attach cordon cp describe diff drain exec logs port-forward proxy top "
                "uncordon"))
     f.add("output", &r.output, "FORMAT",
-          "output format: json, yaml, name, wide, jsonpath=..., "
+          "output format: json, yaml, kyaml, name, wide, jsonpath=..., "
           "custom-columns=...",
           'o');
   if (is_verb("apply create edit replace taint")) {

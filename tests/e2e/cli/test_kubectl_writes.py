@@ -50,6 +50,7 @@ k patch cm a -p 'immutable: true'; sed -i 's/key/"no good"/' a.yaml; k apply -f 
 k apply -f 'd*/*.yaml'; k apply -f dir -R; k apply -f list.yaml; k apply -f none -f a.yaml
 sed 's/name: a/name: e, namespace: 1/' a.yaml | k apply -f -; sed s/new/null/ dir/c.yaml | k apply -f -
 + k apply -f $URL/moved
+for n in x y; do other create cm $n --from-literal='a=}"{{\' --dry-run=client -o json; done | k create -f -
 k create -f $URL/dir/c.yaml; k delete -f $URL/a.yaml; k apply -f $URL/none; k apply -f $URL/half
 k diff -f a.yaml | grep '^[-+] '; TMPDIR=/none k diff -f a.yaml; KUBECTL_EXTERNAL_DIFF=none k diff -f a.yaml
 k patch cm a -p '{"datta":1}'; k patch cm none a -p 'data: {x: z}'; k patch cm a -p ""; k patch cm a -p {} --patch-file a.yaml
@@ -344,3 +345,15 @@ def test_forced_replacement_keeps_the_grace_period(sides):
 def test_own_commands_refuse_empty_arguments(line):
     done = run(SKIFF, *(word.strip("_") for word in line.split()), ok=False)
     assert done.returncode == 1 and "is empty" in done.stderr
+
+
+def test_the_password_of_a_url_reaches_only_its_server(server):
+    seen = []
+
+    def answering(*answer):
+        return serve(lambda request: seen.append(request.headers["Authorization"]) or answer)
+
+    url = answering(302, {"Location": answering(404, {}, b"")}, b"").replace("//", "//ali:open%20sesame@")
+    done = run(SKIFF, "kubectl", "--kubeconfig", server.kubeconfig, "apply", "-f", url, ok=False)
+    assert seen == ["Basic YWxpOm9wZW4gc2VzYW1l", None]
+    assert "404" in done.stderr and "sesame" not in done.stderr
