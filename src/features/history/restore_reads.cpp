@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/views/apiextensions.hpp"
+#include "skiff/program/cmdutil/connection.hpp"
 
 namespace skiff::history {
 namespace {
@@ -60,7 +61,8 @@ Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s,
 }  // namespace
 
 Task<Result<api::Value>> read_document(Session* s, std::string path) {
-  Result<api::Value> document = co_await s->get(std::move(path));
+  // Session::get() would warn of deprecated kinds that the user has not asked for.
+  Result<api::Value> document = co_await cmdutil::get_json(&s->client, std::move(path));
   if (!document && document.error().code == Code::not_found) co_return api::Value();
   co_return document;
 }
