@@ -9,6 +9,8 @@
 #include "skiff/api/client/watch_line.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/stored_json.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/http/fixed_proxy.hpp"
 #include "skiff/lib/http/proxy.hpp"
 
 namespace skiff::client {
@@ -212,12 +214,31 @@ struct HttpClient::State {
   ClusterAccess access;
   http::Client http;
   std::shared_ptr<ServerSession> session = std::make_shared<ServerSession>(env.executor);
+  Result<void> connection;  // the last failure
+
+  void record(const ResultBase& sent) {
+    if (!sent && sent.error().code == Code::unavailable) connection = sent.error();
+  }
+  template <class T>
+  Task<Result<T>> recorded(Task<Result<T>> sending) {
+    Result<T> sent = co_await std::move(sending);
+    record(sent);
+    co_return sent;
+  }
 
   http::ClientRequest complete(http::ClientRequest request) const {
     request.url = access.server + request.url;
-    http::allow_proxy(request);
+    if (access.proxy_url.empty()) {
+      http::allow_proxy(request);
+    } else {
+      http::require_proxy(request, access.proxy_url);
+    }
     if (!access.token.empty()) request.headers.set("Authorization", "Bearer " + access.token);
     if (!request.headers.has("Accept")) request.headers.add("Accept", "application/json");
+    if (log::enabled(log::Level::debug)) {
+      log::debug("client", "request",
+                 {{"method", http::name_of(request.method)}, {"url", request.url}});
+    }
     return request;
   }
 
@@ -255,6 +276,7 @@ struct HttpClient::State {
         co_await ServerSession::run(session, http.request(complete(std::move(request))));
     count(method, sent ? sent->status : 0);
     observe(method, began);
+    record(sent);
     SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
     if (response.status < 200 || response.status > 299) {
       co_return error_from_response(response.status, response.body);
@@ -273,6 +295,10 @@ struct HttpClient::State {
 HttpClient::HttpClient(Env env, ClusterAccess access, std::string user_agent)
     : state_(std::make_unique<State>(env, std::move(access), std::move(user_agent))) {}
 HttpClient::~HttpClient() = default;
+
+Result<void> HttpClient::check_connection() const {
+  return annotate(state_->connection, "lost the connection to the server");
+}
 
 const ClusterAccess& HttpClient::access() const noexcept { return state_->access; }
 
@@ -434,12 +460,12 @@ Task<std::vector<Result<ObjectPtr>>> HttpClient::batch(std::vector<Write> writes
 }
 
 Task<Result<http::ClientResponse>> HttpClient::request(http::ClientRequest request) {
-  return state_->http.request(state_->complete(std::move(request)));
+  return state_->recorded(state_->http.request(state_->complete(std::move(request))));
 }
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> HttpClient::stream(
     http::ClientRequest request) {
-  return state_->http.stream(state_->complete(std::move(request)));
+  return state_->recorded(state_->http.stream(state_->complete(std::move(request))));
 }
 
 Value delete_body(const DeleteOptions& options) {

@@ -5,6 +5,7 @@
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/proxy.hpp"
 
 namespace skiff::client {
 namespace {
@@ -132,11 +133,9 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
   if (out.server.empty()) {
     return Error{Code::bad_request, paths_ + ": cluster \"" + cluster_name + "\" names no server"};
   }
-  if (!cluster.json()["proxy-url"].as_string().empty()) {
-    return bad_request(
-        fmt::format("{}: cluster \"{}\" has a proxy-url, which skiff does not support; remove it, "
-                    "and set HTTPS_PROXY",
-                    paths_, cluster_name));
+  out.proxy_url = cluster.json()["proxy-url"].as_string();
+  if (!out.proxy_url.empty()) {
+    SKIFF_CHECK(annotate(http::ProxyServer::parse(out.proxy_url), paths_ + ": proxy-url"));
   }
   out.tls.insecure_skip_verify = cluster.insecure_skip_tls_verify();
   out.tls.server_name = cluster.tls_server_name();

@@ -328,7 +328,7 @@ Task<Result<void>> check(Env env, cmdutil::ClusterSelector selector,
   if (results->json)
     cmdutil::print_json(
         Value::object({{"ok", results->failures == 0}, {"checks", results->checks}}));
-  co_return Result<void>();
+  co_return client->check_connection();
 }
 
 }  // namespace

@@ -255,7 +255,7 @@ Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
     print_out(
         "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
         "\"CHECK\": needs manual review.\n");
-  if (failed == 0) co_return Result<void>();
+  if (failed == 0) co_return client->check_connection();
   co_return Error{Code::invalid, fmt::format("{} checks failed", failed)};
 }
 

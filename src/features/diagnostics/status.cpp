@@ -205,7 +205,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
     if (health) print_moved_ports(*health);
     if (readable) co_await print_manifests(client.get());
   }
-  co_return Result<void>();
+  co_return client->check_connection();
 }
 
 Task<Result<void>> show_status(Env env, StatusArguments arguments) {

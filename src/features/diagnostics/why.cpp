@@ -289,7 +289,7 @@ Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   }
   if (arguments.output.json()) cmdutil::print_json(report_document(report));
   if (!arguments.output.json()) print_report(report, arguments);
-  co_return Result<void>();
+  co_return session.client.check_connection();
 }
 
 }  // namespace

@@ -52,13 +52,11 @@ std::string kubeconfig_of(const ClusterAccess& access) {
   Value out;
   const auto config = api::edit<api::clientcmdv1::Config>(out);
   config.set_api_version("v1").set_kind("Config");
-  config.clusters()
-      .add()
-      .set_name("node")
-      .cluster()
-      .set_server(access.server)
+  const auto cluster = config.clusters().add().set_name("node").cluster();
+  cluster.set_server(access.server)
       .set_certificate_authority_data(base64_encode(access.tls.ca_pem))
       .set_tls_server_name(api::omit_empty(access.tls.server_name));
+  if (!access.proxy_url.empty()) cluster.json().set("proxy-url", access.proxy_url);
   config.users()
       .add()
       .set_name("node")

@@ -98,6 +98,12 @@ api-resources --api-group= -o name
 api-resources --namespaced=false -o wide
 version -o name
 cluster-info
+-n logs get cm
+-l run get pods
+get pod box -o custom-columns=A:metadata.labels,B:spec.containers[0].command,C:spec.tolerations
+get pod/box svc/box cm/kube-root-ca.crt -o kyaml
+get cm small --v=6
+-v 2 config current-context
 """
 CONFIG = """
 set-cluster c.d --server=https://a --certificate-authority=pem --tls-server-name=n
@@ -199,7 +205,7 @@ def test_a_proxy_url_is_not_bypassed(objects, server):
         "server:", "proxy-url: http://127.0.0.1:1\n    server:"
     )
     assert (
-        "proxy-url"
+        "proxy 127.0.0.1:1"
         in run(SKIFF, "kubectl", "get", "pods", "--kubeconfig", server.write("proxied", config), ok=False).stderr
     )
 
@@ -208,3 +214,19 @@ def test_describe_omits_events_that_it_may_not_read(objects):
     """kubectl claims that there are none."""
     line = "describe pod ended --kubeconfig=limited"
     assert outcome("ours", line) == (0, re.sub(r"Events: +<none>\n", "", outcome("real", line)[1]), False)
+
+
+@pytest.mark.full
+def test_kyaml_keeps_all_text(objects, server):
+    texts = " a\n\n\tb \n  c", '"\\\r\n', "\0\x1b\x7f\x85\u2028\ufeff\xa0é\n\xa0", "", "\n", "no"
+    data = dict(zip(("no", "1e3", "-a", "2001-01-01", "a.b", "NULL"), texts))
+    server.api.create(manifest("ConfigMap", "texts", data=data))
+    server.write("texts.yaml", run(SKIFF, "kubectl", "get", "cm", "texts", "-o", "kyaml").stdout)
+    for program in "ours", "real":
+        assert outcome(program, "replace --force -f texts.yaml")[0] == 0
+        assert server.api.get("configmap", "texts")["data"] == data
+
+
+def test_undo_does_not_warn_of_kinds_that_it_only_reads(objects, server):
+    revision = server.api.get("configmap", "small")["metadata"]["resourceVersion"]
+    assert "deprecated" not in run(SKIFF, "undo", "-n", "default", "--to-revision", revision, "--dry-run").stderr

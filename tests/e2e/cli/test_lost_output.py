@@ -209,7 +209,7 @@ def test_streams_fail_when_the_server_stops(server):
         "kubectl cluster-info dump",
         "kubectl auth whoami",
     ]
-    + ["snapshot save UNIQUE", "history cm/big", "why pod/box"],
+    + ["snapshot save UNIQUE", "history cm/big", "why pod/box", "why cm/kube-root-ca.crt", "status", "status -o json"],
 )
 def test_half_an_answer_fails(server, line):
     whole = Link(server)

@@ -11,6 +11,7 @@ import images
 import sandbox
 from common import SKIFF, run, sh, wait_for
 from ingress_fixtures import Certificate
+from kubeconfig_agent import cni_flags, kubeconfig
 from manifests import busybox_pod
 from networks import EXTERNAL, NODE, add_uplink, override_file, serve_json
 from nodes import Agent, Server
@@ -149,6 +150,27 @@ def test_agents_and_kubectl_use_the_proxy(server, env):
     server.api.wait_condition("node", "agent")
     agent.stop()
     server.api.delete("node", "agent")
+    sh("nft delete table ip direct")
+
+
+def test_the_proxy_url_of_a_kubeconfig_is_used(server):
+    reject = f"iif lo ip daddr {NODE} tcp dport 6443 reject with tcp reset"
+    run("nft", f"table ip direct {{ chain in {{ type filter hook input priority 0; {reject}; }}; }}")
+    url, env = f"https://{NODE}:6443\n    proxy-url: ", {**os.environ, "NO_PROXY": "*"}
+    assert kubectl(server, url + PROXY, env).strip() == "ok"
+    assert "only http:// proxies" in kubectl(server, url + "socks5://a:1", env)
+    token = server.skiff("token", "create", "--agent").stdout.strip().rpartition("::")[2]
+    config = json.loads(kubeconfig(NODE, server.data / "pki/ca.crt", token=token))
+    config["clusters"][0]["cluster"]["proxy-url"] = PROXY
+    agent = Agent("--kubelet-port", "10252", name="proxied", ip="198.51.100.4")
+    sh(f"ip addr add {agent.ip}/24 dev uplink")
+    given = agent.write("bootstrap.conf", json.dumps(config))
+    for _ in range(2):  # the second start has only the kubeconfig that the agent has saved
+        agent.begin("--kubeconfig", given, *cni_flags(agent))
+        server.api.wait("node", "proxied")
+        agent.stop()
+        server.api.delete("node", "proxied")
+        given.unlink(missing_ok=True)
     sh("nft delete table ip direct")
 
 

@@ -17,6 +17,7 @@ struct ClusterAccess {
   http::TlsClientOptions tls;
   std::string token;  // bearer token; "" for none
   std::string context;
+  std::string proxy_url = "";  // may hold a password; "": the proxy of the environment, if any
 };
 
 // Reads the context `context` ("": current-context) of the kubeconfig at `path`. Certificates and
@@ -56,6 +57,10 @@ class HttpClient final : public Client {
   // a response, not an Error.
   Task<Result<http::ClientResponse>> request(http::ClientRequest request);
   Task<Result<std::unique_ptr<http::ResponseStream>>> stream(http::ClientRequest request);
+
+  // Fails if the connection of any request so far was refused or cut; watches and the bodies of
+  // streams do not count. For a command that continues after errors, and must fail at its end.
+  Result<void> check_connection() const;
 
   const ClusterAccess& access() const noexcept;
   // New credentials for new connections, e.g. after a certificate was renewed. If the server

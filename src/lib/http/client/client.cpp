@@ -53,7 +53,7 @@ Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorizatio
   const int status = is_http ? parse_integer<int>(line.substr(0, 3)).value_or(0) : 0;
   if (status / 100 == 2) co_return Result<void>();
   std::string message = fmt::format("CONNECT failed with status {}", status);
-  if (status == 407) message += "; check the user and password in HTTPS_PROXY";
+  if (status == 407) message += "; check the user and password in HTTPS_PROXY or proxy-url";
   co_return Error{Code::unavailable, std::move(message)};
 }
 
@@ -235,7 +235,9 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
   Prepared out;
   out.url = std::move(url);
   out.origin = origin_of(out.url);
-  if (request.headers.has(kProxyAllowed)) {
+  if (const std::string_view fixed = request.headers.get(kProxyAllowed); !fixed.empty()) {
+    SKIFF_TRY(out.proxy, ProxyServer::parse(fixed));
+  } else if (request.headers.has(kProxyAllowed)) {
     SKIFF_TRY(out.proxy, proxy_for(out.url));
   }
   if (out.proxy && !out.url.tls) {

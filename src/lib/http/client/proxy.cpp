@@ -7,6 +7,7 @@
 #include "skiff/lib/base/atomic_shared_ptr.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/fixed_proxy.hpp"
 
 namespace skiff::http {
 namespace {
@@ -52,6 +53,10 @@ std::string_view proxy_variable(const char* name, const char* lower_case) {
 }  // namespace
 
 void allow_proxy(ClientRequest& request) { request.headers.set(std::string(kProxyAllowed), ""); }
+
+void require_proxy(ClientRequest& request, std::string url) {
+  request.headers.set(std::string(kProxyAllowed), std::move(url));
+}
 
 void set_proxy_exceptions(std::string list) {
   direct_hosts.store(std::make_shared<const std::string>(std::move(list)));

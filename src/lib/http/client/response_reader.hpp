@@ -15,7 +15,8 @@
 
 namespace skiff::http {
 
-// Internal header that allow_proxy() sets. Its name is invalid on the wire.
+// Internal header with the URL of require_proxy(), or "" after allow_proxy(). Its name is invalid
+// on the wire.
 inline constexpr std::string_view kProxyAllowed = ":proxy-allowed";
 
 struct Pool {
