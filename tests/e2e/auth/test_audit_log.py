@@ -69,3 +69,19 @@ def test_unknown_tokens_do_not_fill_the_log():
     for _ in range(30):
         client.expect(401, "GET", "/api")
     assert 1 <= server.log().count("token authentication webhook request failed") < 15
+
+
+@pytest.mark.isolated
+def test_reviews_of_invalid_tokens_displace_nothing(server):
+    """A kubelet sends one for each token that anybody shows it."""
+
+    def review(token):
+        return server.api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", {"spec": {"token": token}})
+
+    server.api.create(manifest("ServiceAccount", "valid"))
+    before = server.api.request("GET", "/api/v1/secrets")
+    issued = server.api.expect(201, "POST", "/api/v1/namespaces/default/serviceaccounts/valid/token", {"spec": {}})
+    flood = [review(LONG) for _ in range(120)]
+    for response in review(issued["status"]["token"]), before:
+        event_of(server, response, "audit.log")
+    event_of(server, flood[-1], "audit.unauthenticated.log")

@@ -96,6 +96,11 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
       tenant_(source_ == AuditSource::authenticated ? registry::tenant_of(audited.user->name)
                                                     : "") {
   const http::Request& request = *audited.request;
+  // Anybody can make a kubelet or an extension server send one, under its own identity.
+  if (audited.allowed && audited.info->group == "authentication.k8s.io" &&
+      audited.info->resource == "tokenreviews") {
+    source_ = AuditSource::unauthenticated;
+  }
   fields_.reserve(kTypicalEventBytes);
   fields_ = R"({"kind":"Event","apiVersion":"audit.k8s.io/v1")";
   append_event_field(fields_, "level", name_of(decision.level));
@@ -271,7 +276,7 @@ std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& audited) {
 void Audit::record(std::string line, AuditSource source, std::string_view tenant) {
   events_->add();
   if (log_) log_->write(line, source);
-  if (webhook_) webhook_->send(std::move(line), tenant);
+  if (webhook_) webhook_->send(std::move(line), source == AuditSource::authenticated ? tenant : "");
 }
 
 void AuditedExchange::respond(http::Response response) {

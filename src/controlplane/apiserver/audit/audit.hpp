@@ -33,6 +33,10 @@ class AuditEntry {
   Task<void> capture_request(const http::Request* request, std::string user_name);
   // Completes objectRef from the unvalidated object of a create or update. Call it at most once.
   void identify_object(const api::Value& object);
+  // A TokenReview counts as unauthenticated until its token has proved valid.
+  void token_accepted() noexcept {
+    if (!tenant_.empty()) source_ = AuditSource::authenticated;
+  }
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
   // Records the response header and, if `with_body`, the body.
   void responded(const http::Response& response, bool with_body);

@@ -1,6 +1,7 @@
 #include "handlers/reviews.hpp"
 
 #include "access/state.hpp"
+#include "audit/audit.hpp"
 #include "common/status.hpp"
 #include "common/user_info.hpp"
 #include "handlers/encoding.hpp"
@@ -202,6 +203,9 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {
     with_status = co_await token_review(std::move(doc));
+    if (c.audit && with_status &&
+        authenticationv1::TokenReview(*with_status).status().authenticated())
+      c.audit->token_accepted();
   } else if (kind == "SelfSubjectReview") {
     const auto review = api::edit<authenticationv1::SelfSubjectReview>(doc);
     review.metadata().set_creation_timestamp(format_time(env_.clock->wall()));
