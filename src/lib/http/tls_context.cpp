@@ -157,6 +157,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
   SSL_CTX_set_client_hello_cb(context, prefer_x25519, nullptr);
   SSL_CTX_set_alpn_select_cb(context, select_alpn, nullptr);
+  SSL_CTX_set_max_cert_list(context, pki::kMaxClientChainBytes);
   install_verifier(*context);
   if (!options.client_ca_pem.empty()) {
     const auto cas = std::make_shared<pki::TrustStore>();

@@ -86,9 +86,7 @@ const TlsContext* TlsContext::for_name(std::string_view name) const {
 }
 
 void request_any_certificate(ssl_st& ssl) noexcept {
-  constexpr long kMaxChainBytes = 32 * 1024;
   SSL_set_verify(&ssl, SSL_VERIFY_PEER, nullptr);
-  SSL_set_max_cert_list(&ssl, kMaxChainBytes);
   // A ticket does not keep the intermediate certificates.
   SSL_set_options(&ssl, SSL_OP_NO_TICKET);
   SSL_set_num_tickets(&ssl, 0);

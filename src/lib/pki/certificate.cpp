@@ -14,12 +14,12 @@ namespace {
 // OpenSSL parses a certificate even if it cannot decode the key in it.
 bool is_readable(const X509Ptr& x509) { return x509 && X509_get0_pubkey(x509.get()) != nullptr; }
 
-// Every certificate in `pem`, in order; nothing after the last readable one.
-std::vector<X509Ptr> read_all(std::string_view pem) {
+// Up to `limit` certificates in `pem`, in order; nothing after the last readable one.
+std::vector<X509Ptr> read_all(std::string_view pem, std::size_t limit = SIZE_MAX) {
   init_openssl();
   const BioPtr bio = memory_bio(pem);
   std::vector<X509Ptr> all;
-  for (;;) {
+  while (all.size() < limit) {
     X509Ptr x(PEM_read_bio_X509(bio.get(), nullptr, no_pass_phrase, nullptr));
     if (!is_readable(x)) break;
     all.push_back(std::move(x));
@@ -102,7 +102,7 @@ Certificate to_certificate(X509Ptr x509) {
 }
 
 Result<Certificate> Certificate::from_pem(std::string_view pem) {
-  std::vector<X509Ptr> all = read_all(pem);
+  std::vector<X509Ptr> all = read_all(pem, 1);
   if (all.empty()) return no_certificate("the input");
   return to_certificate(std::move(all.front()));
 }

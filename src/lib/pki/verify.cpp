@@ -83,6 +83,25 @@ Path possible_issuers(const ParsedCertificate& child, const CertificateList& poo
   return out;
 }
 
+// Those of `presented` that have a chain of signatures from a root. The search starts at the leaf,
+// so without this it would use keys that the peer has chosen to be slow.
+CertificateList descendants_of(CertificateList issuers, CertificateList presented) {
+  std::set<const ParsedCertificate*> signed_ones;
+  int tried = 0;
+  for (std::size_t i = 0; i < issuers.size(); ++i) {
+    const ParsedCertificate& issuer = *issuers[i];
+    for (const auto& child : presented) {
+      if (child->issuer != issuer.subject || signed_ones.contains(child.get())) continue;
+      if (++tried > kMaxIssuersTried) break;
+      if (X509_verify(child->x509.get(), X509_get0_pubkey(issuer.x509.get())) != 1) continue;
+      signed_ones.insert(child.get());
+      if (child->is_ca) issuers.push_back(child);
+    }
+  }
+  std::erase_if(presented, [&](const auto& child) { return !signed_ones.contains(child.get()); });
+  return presented;
+}
+
 // A depth-first search, which ends at the first valid path.
 class PathSearch {
  public:
@@ -91,7 +110,9 @@ class PathSearch {
       : intermediates_(intermediates), roots_(roots), options_(options), path_{&leaf} {}
 
   Result<void> run() {
-    if (extend(Role::root) || extend(Role::intermediate)) return {};
+    if (extend(Role::root)) return {};
+    intermediates_ = descendants_of(roots_, std::move(intermediates_));
+    if (extend(Role::intermediate)) return {};
     if (path_error_) return *path_error_;
     if (tried_ > kMaxIssuersTried) return untrusted("too many possible issuers");
     const std::string hint = issuer_error_ ? fmt::format(" (a CA has the issuer's name, but: {})",
@@ -173,7 +194,7 @@ class PathSearch {
     return {};
   }
 
-  const CertificateList& intermediates_;
+  CertificateList intermediates_;
   const CertificateList& roots_;
   const VerifyOptions& options_;
   Path path_;

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/joining/readiness.hpp"
 #include "skiff/program/joining/token.hpp"
@@ -206,6 +207,8 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   constexpr std::string_view kNode = "system:node:";
   SKIFF_CO_TRY(const auto body, api::parse_record<joining::CertificateRenewal>(request->body));
   const std::string& pem = body.certificate;
+  if (std::ssize(pem) > pki::kMaxClientChainBytes)
+    co_return bad_request("the certificate chain is too long");
   SKIFF_CO_TRY(const auto old, pki::Certificate::from_pem(pem));
   SKIFF_CO_CHECK(pki::verify_chain(pem, identity_.ca_pem, old.not_after() - std::chrono::seconds(1),
                                    pki::Purpose::client));

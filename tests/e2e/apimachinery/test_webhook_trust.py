@@ -8,7 +8,7 @@ import ssl
 import pytest
 
 import sandbox
-from api import tls_context
+from api import Api, tls_context
 from clusters import Cluster
 from common import SKIFF, run, text_of, wait_for
 from extensions import Webhook, admission_rule, admission_webhook, crd, crd_version, establish, webhook_configuration
@@ -148,6 +148,23 @@ def test_skiff_status_names_a_conversion_webhook(api_server, kind, cause):
     api.expect(201, "POST", f"/apis/example.com/v1/namespaces/default/{plural}", manifest(kind, "a", "example.com/v1"))
     api.expect(500, "GET", f"/apis/example.com/v2/namespaces/default/{plural}/a")
     assert warnings_about(api_server, f"{plural}.example.com").count(cause) == 1
+
+
+@pytest.mark.parametrize("copies", [10, 80])
+def test_an_anonymous_client_cannot_send_a_long_chain(api_server, copies):
+    stem, client = certificate("/CN=anybody", CA), Api()
+    chain = api_server.write("chain", pem(stem) * copies)
+    renewal = client.request("POST", "/skiff/v1/node-certificate", {"certificate": text_of(chain), "request": "a"})
+    assert renewal.status == (401 if copies == 10 else 400)
+    client.close()
+    client.tls = tls_context(None, chain, f"{stem}.key")
+    assert (client.attempt("GET", "/api").status == 401) == (copies == 10)
+
+
+def test_the_keys_of_untrusted_intermediates_are_not_used(api_server):
+    leaf = certificate("/CN=leaf", issuer=certificate("/CN=issuer", CA))
+    body = {"certificate": pem(leaf) + pem(certificate("/CN=issuer", CA)), "request": "a"}
+    assert Api().expect(401, "POST", "/skiff/v1/node-certificate", body)["message"].endswith("unknown authority")
 
 
 class TestSeveralServers:

@@ -17,6 +17,9 @@ struct x509_st;  // OpenSSL's X509
 
 namespace skiff::pki {
 
+// Anybody can send a server certificates, and OpenSSL takes half a millisecond to decode each.
+inline constexpr long kMaxClientChainBytes = 16 * 1024;
+
 struct ParsedCertificate;
 
 struct VerifyOptions {
