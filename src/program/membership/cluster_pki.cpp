@@ -6,6 +6,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/integrity.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -26,14 +27,25 @@ std::string content_of(const PkiFiles& contents, const char* name) {
   return found == contents.end() || trim(found->second).empty() ? "" : found->second;
 }
 
+bool has_other_issuer(const pki::Certificate& certificate,
+                      const std::vector<pki::Certificate>& known) {
+  return std::ranges::any_of(known, [&](const pki::Certificate& other) {
+    return other.subject_dn() == certificate.issuer_dn() &&
+           other.public_key().id() != certificate.public_key().id();
+  });
+}
+
 // `known` are further certificates that may have issued these.
-Result<std::vector<pki::Certificate>> parse_authorities(const std::string& text,
+Result<std::vector<pki::Certificate>> parse_authorities(std::string_view file,
+                                                        const std::string& text,
                                                         std::vector<pki::Certificate> known) {
   if (text.empty()) return std::vector<pki::Certificate>();
   SKIFF_TRY(auto all, pki::Certificate::all_from_pem(text));
   known.insert(known.end(), all.begin(), all.end());
   for (const pki::Certificate& certificate : all) {
-    SKIFF_CHECK(pki::check_undamaged(certificate, known));
+    // A cross-signed copy outlives its issuer, and can look self-signed: it may keep the key IDs.
+    if (file != kCaCrossFile || has_other_issuer(certificate, known))
+      SKIFF_CHECK(pki::check_undamaged(certificate, known));
     if (certificate.is_authority()) continue;
     return invalid(
         fmt::format("\"{}\" is not a CA certificate", certificate.subject().common_name));
@@ -67,7 +79,7 @@ Result<ClusterPki> ClusterPki::parse(PkiFiles contents, const std::string& direc
     if (text(name).empty()) return invalid(prefix + name + " is missing or empty");
   }
   const auto authorities = [&](const char* name, const std::vector<pki::Certificate>& known) {
-    return annotate(parse_authorities(text(name), known), prefix + name);
+    return annotate(parse_authorities(name, text(name), known), prefix + name);
   };
   SKIFF_TRY(const auto chain, authorities("ca.crt", {}));
   SKIFF_TRY(const auto others, authorities(kCaTrustFile, chain));
@@ -79,6 +91,9 @@ Result<ClusterPki> ClusterPki::parse(PkiFiles contents, const std::string& direc
   // Trusting the issuers too would let their other certificates authenticate to the cluster.
   out.ca_pem = chain.front().to_pem();
   for (const pki::Certificate& certificate : others) add_to_bundle(out.ca_pem, certificate);
+  // As the TLS server does.
+  SKIFF_CHECK(annotate(pki::TrustStore().add_pem(out.ca_pem, pki::TrustStore::IfInvalid::fail),
+                       fmt::format("{}ca.crt or {}", prefix, kCaTrustFile)));
   out.published_ca_pem = out.ca_pem;
   for (const pki::Certificate& issuer : chain) add_to_bundle(out.published_ca_pem, issuer);
   for (const pki::Certificate& link : cross) add_to_bundle(out.cross_certificates_pem, link);

@@ -10,7 +10,7 @@ from common import run, wait_for
 from manifests import manifest
 from nodes import Server
 from s3_server import S3
-from x509 import NEW_KEY, openssl
+from x509 import NEW_KEY, new_certificate, openssl
 
 FLAGS = "--disable", "kubelet,network,proxy,dns,ingress"
 REQUIRED = "ca.crt", "ca.key", "service-account.key", "encryption.keys"
@@ -186,3 +186,20 @@ def test_other_servers_get_intact_keys_and_report_the_damage():
     for server in cluster:
         output = wait_for_status(server, "server a: .*ca.key", "server b: .*service-account.key")
         assert output.count("ca.key") == 1
+
+
+def test_a_ca_that_tls_refuses_is_not_saved(server):
+    files = "-keyout", server.files / "key", "-out", server.data / "pki/ca-trust.crt"
+    openssl("req", "-x509", *NEW_KEY, "-subj", "/CN=other", "-set_serial", "-5", *files)
+    assert "negative serial number" in snapshot(server, "save", server.files / "a.snapshot.age", ok=False).stderr
+    server.stop()
+    assert "ca-trust.crt" in server.refused()
+
+
+@pytest.mark.isolated
+def test_a_cross_certificate_with_its_own_key_id_is_not_damaged():
+    server = Server(*FLAGS)
+    (pki := server.data / "pki").mkdir()
+    old, new = new_certificate(server.files / "old", "/CN=old"), new_certificate(pki / "ca", "/CN=new")
+    openssl("x509", "-in", f"{new}.crt", "-CA", f"{old}.crt", "-CAkey", f"{old}.key", "-out", pki / "ca-cross.crt")
+    server.start()
