@@ -315,7 +315,7 @@ Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent)
   Installation requested;
   requested.installer = Installer::package;
   SKIFF_CO_TRY(requested.options, parse_options(agent, {"--config", cmdutil::kInstalledConfig}));
-  SKIFF_CO_CHECK(check_can_restart(requested.options.data_dir));
+  SKIFF_CO_CHECK(co_await check_can_restart(env, service, requested.options));
   files::AtomicFile program(kPackagedProgram, ".new");
   SKIFF_CO_CHECK(stage_binary(program));
   SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
@@ -353,7 +353,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
   const bool is_first = !service->is_installed() && !service->active();
   if (is_first) SKIFF_CO_CHECK(check_service_ports(requested));
-  if (!is_first) SKIFF_CO_CHECK(check_can_restart(options.data_dir));
+  if (!is_first) SKIFF_CO_CHECK(co_await check_can_restart(env, service, options));
   SKIFF_CO_CHECK(record_binaries());
   files::AtomicFile program(kInstalledProgram, ".new");
   if (!in_place) SKIFF_CO_CHECK(stage_binary(program));

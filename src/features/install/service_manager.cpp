@@ -15,11 +15,13 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/spawn.hpp"
+#include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/node_checks.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/membership/key_files.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -322,6 +324,31 @@ Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
 
 bool has_joined(const std::string& data_dir) {
   return cmdutil::path_exists(data_dir + "/agent.json");
+}
+
+Task<Result<void>> check_can_restart(Env env, const ServiceManager* service,
+                                     daemon::NodeOptions options) {
+  if (options.agent && !service->is_hardened()) co_return Result<void>();
+  // A first start creates what is missing. With etcd, no datastore is recorded.
+  const bool has_started = !daemon::NodeRecord::read(options.data_dir).datastore.empty() ||
+                           cmdutil::path_exists(options.data_dir + "/pki/cluster-id");
+  if (has_started && !options.agent) {
+    SKIFF_CO_CHECK(annotate(membership::check_key_files(options.data_dir),
+                            "the server would not start again"));
+  }
+  // Only the server can tell a wrong root key, or may read a hardened control plane's files. One
+  // that does not answer may be what the installation is meant to repair.
+  const cmdutil::ClusterSelector cluster{.kubeconfig = options.agent ? cmdutil::kHardenedKubeconfig
+                                                                     : options.kubeconfig()};
+  const auto client = co_await cmdutil::make_client(env, cluster);
+  if (!client) co_return Result<void>();
+  const auto status = co_await race_for(
+      cmdutil::get_record<cmdutil::ClusterStatus>(client->get(), "/skiff/v1/status?local=true"),
+      env.clock->sleep_for(5s));
+  if (!status || !*status || (*status)->key_troubles.empty()) co_return Result<void>();
+  co_return invalid(
+      fmt::format("{}; restore the file, or stop the server first if you changed it on purpose",
+                  (*status)->key_troubles.front()));
 }
 
 Task<Result<void>> probe_api(Env env, std::string kubeconfig, const char* path) {

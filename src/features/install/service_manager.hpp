@@ -55,6 +55,11 @@ class ServiceManager {
 
 bool has_joined(const std::string& data_dir);
 
+// Fails if a server's key files are damaged. Neither version would start then, and stopping the
+// server would lose the keys in its memory.
+Task<Result<void>> check_can_restart(Env env, const ServiceManager* service,
+                                     daemon::NodeOptions options);
+
 // GETs /readyz or /livez. The error names the checks that fail.
 Task<Result<void>> probe_api(Env env, std::string kubeconfig, const char* path);
 

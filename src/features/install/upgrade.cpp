@@ -15,8 +15,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/membership/key_files.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::install {
@@ -111,12 +109,6 @@ Result<void> InstallLock::acquire() {
   }
   file_ = std::move(file);
   return {};
-}
-
-Result<void> check_can_restart(const std::string& data_dir) {
-  // A first start creates what is missing, and an agent has other keys.
-  if (daemon::NodeRecord::read(data_dir).datastore.empty()) return {};
-  return annotate(membership::check_key_files(data_dir), "the server would not start again");
 }
 
 bool is_upgrade_pending(const std::string& data_dir) {

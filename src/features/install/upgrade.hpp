@@ -72,8 +72,4 @@ void confirm_upgrade(const std::string& data_dir);
 // Compares two files. A missing file counts as empty.
 bool have_equal_contents(const std::string& one, const std::string& other);
 
-// Fails if a server's key files are damaged. Neither version would start then, and stopping the
-// server would lose the keys in its memory.
-Result<void> check_can_restart(const std::string& data_dir);
-
 }  // namespace skiff::install

@@ -270,6 +270,8 @@ def test_a_server_with_external_etcd():
     machine = Machine("box")
     Etcd(beside=machine).start()
     follow(machine, "etcd")
+    machine.shell("truncate -s 40 /var/lib/skiff/pki/ca.key")
+    assert "would not start again" in machine.shell("! skiff install 2>&1")
 
 
 @pytest.mark.full
@@ -278,6 +280,8 @@ def test_a_hardened_installation():
     machine.shell("mount --make-rshared /run")  # for LoadCredential; in a container, systemd does not do it
     follow(machine, "hardened")
     assert "not ready" not in machine.shell("skiff install")
+    machine.shell("truncate -s 40 /var/lib/skiff-control-plane/pki/ca.key")
+    assert "restore the file" in machine.shell("! skiff install 2>&1")
 
 
 @pytest.mark.full

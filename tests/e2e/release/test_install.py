@@ -182,6 +182,15 @@ def test_a_server_with_a_damaged_key_is_not_stopped_for_an_upgrade(api):
     check_is_at_newer(api)
 
 
+def test_a_server_that_has_lost_its_root_key_is_not_stopped_for_an_upgrade(api):
+    key = DATA / "pki/encryption.keys"
+    moved = key.rename(DATA / "moved")
+    done = run(SKIFF, "install", ok=False)
+    moved.rename(key)
+    assert "restore the file" in done.stderr and key.name in done.stderr
+    check_is_at_newer(api)
+
+
 def test_it_says_how_to_test_the_firewall(installed):
     assert "A host firewall can block pods; skiff status" in installed
     wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))
@@ -244,7 +253,7 @@ def test_an_interrupted_upgrade_is_rolled_back_at_the_next_start(home, api):
 
 
 def upgrade_and_kill_the_installer(api, version):
-    killed_at("connect", another_version(version), "install")
+    killed_at("connect", another_version(version), "install", number=2)  # the first is for the check of the keys
     wait_for("the confirmation", (DATA / "before-upgrade/confirmed").exists)
     api.wait("configmap", "kept")
 
