@@ -1,6 +1,8 @@
 #include "node/port_publisher.hpp"
 
 #include "skiff/api/controller/port_users.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -45,6 +47,24 @@ std::string PortPublisher::user_of(std::uint16_t port) const {
   return "";
 }
 
+bool PortPublisher::yields_ports() const {
+  return nodes_.get("", node_name_)->labels().contains(wellknown::kLocalCluster);
+}
+
+void PortPublisher::on_new_user(std::function<void()> changed) {
+  pods_.add_handler([this, changed](const auto& before, const auto& now) {
+    if (yields_ports() && controllers::host_ports_of(*before) != controllers::host_ports_of(*now))
+      changed();
+  });
+  services_.add_handler([this, changed](const auto&, const auto& now) {
+    const auto node = nodes_.get("", node_name_);
+    if (yields_ports() && !controllers::direct_ports_on(*now, *node).empty()) changed();
+  });
+  nodes_.add_handler([this, changed](const auto& before, const auto& now) {
+    if (!before && now->name() == node_name_ && yields_ports()) changed();
+  });
+}
+
 void PortPublisher::start(TaskGroup& group) {
   publish();
   annotator_.start(group);
@@ -62,8 +82,12 @@ void PortPublisher::publish() {
   for (const ProxyPort& port : ports_) {
     if (port.error.empty()) reserved.insert(port.number);
   }
-  std::vector<std::string> names;
-  for (const std::uint16_t port : reserved) names.push_back(wellknown::port_name("TCP", port));
+  std::vector<std::string> names, numbers;
+  for (const std::uint16_t port : reserved) {
+    if (yields_ports()) numbers.push_back(fmt::to_string(port));
+    if (!yields_ports()) names.push_back(wellknown::port_name("TCP", port));
+  }
+  annotator_.set(wellknown::kOpenProxyPorts, join(numbers, ","));
   annotator_.set(kPortsAnnotation, format_proxy_ports(ports_));
   annotator_.set(wellknown::reserved_ports_annotation(kPortOwner), join(names, ","));
 }

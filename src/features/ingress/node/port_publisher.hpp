@@ -1,6 +1,8 @@
 // Publishes the ingress proxy's ports in the Node's annotations (proxy_ports.hpp), and reserves
 // those that are open (skiff/api/wellknown/reserved_ports.hpp). Without a call to set(), it removes
 // the annotations of an earlier run. Use only on the node's strand.
+//
+// In a local cluster it reserves nothing, because manifests for kind expect all ports to be free.
 #pragma once
 
 #include <set>
@@ -21,6 +23,10 @@ class PortPublisher final : public controllers::Controller {
   Task<void> adopt_reservations();
   // Names the Service or pod that has the port on this node, or returns "".
   std::string user_of(std::uint16_t port) const;
+  // Whether the proxy must close an open port that has a user_of().
+  bool yields_ports() const;
+  // Calls `changed` when a port may have got such a user. Call before the factory's start().
+  void on_new_user(std::function<void()> changed);
 
   void start(TaskGroup& group) override;
   void set(std::vector<ProxyPort> ports);

@@ -135,7 +135,12 @@ struct ProxyManager final : controllers::Controller {
         config(env, client, informers, {options.http_port, options.https_port},
                options.cluster_domain, [this] { wakeup.notify_all(); }),
         listeners(options.address) {
-    if (!options.node_name.empty()) publisher.emplace(env, client, informers, options.node_name);
+    if (options.node_name.empty()) return;
+    publisher.emplace(env, client, informers, options.node_name);
+    publisher->on_new_user([this] {
+      check_ports = true;
+      wakeup.notify_all();
+    });
   }
 
   void start(TaskGroup& tasks) override {
@@ -151,6 +156,7 @@ struct ProxyManager final : controllers::Controller {
     if (options.pod != nullptr) group->spawn("ingress pod", follow_pod());
     for (bool first = true;; first = false) {
       co_await config.refresh(group);
+      check_ports = false;
       const Result<void> synced = co_await sync_proxy();
       if (publisher) publisher->set(proxy_ports);
       // Not earlier, or every restart would remove the annotation.
@@ -165,7 +171,8 @@ struct ProxyManager final : controllers::Controller {
         continue;
       }
       logged_error.clear();
-      while (!needs_restart && !reopen_log && !config.changed()) co_await wakeup.wait();
+      while (!needs_restart && !reopen_log && !check_ports && !config.changed())
+        co_await wakeup.wait();
       co_await env.clock->sleep_for(kDebounce);
     }
   }
@@ -240,7 +247,9 @@ struct ProxyManager final : controllers::Controller {
     const std::map<std::uint16_t, bool> wanted = config.ports();  // a copy: it may change meanwhile
     for (const auto& [port, tls] : std::map(served)) {
       const auto desired = wanted.find(port);
-      if (desired != wanted.end() && desired->second == tls) continue;
+      const bool displaced =
+          publisher && publisher->yields_ports() && !publisher->user_of(port).empty();
+      if (desired != wanted.end() && desired->second == tls && !displaced) continue;
       SKIFF_CO_CHECK(co_await process->send(ConfigFrame{.close = port}));
       listeners.close(port);
       served.erase(port);
@@ -299,6 +308,7 @@ struct ProxyManager final : controllers::Controller {
   std::optional<TimePoint> last_exit;
   bool needs_restart = false;
   bool reopen_log = false;
+  bool check_ports = false;
   std::map<std::uint16_t, bool> served;  // port -> over TLS
   std::vector<ProxyPort> proxy_ports;
   std::optional<PortPublisher> publisher;

@@ -6,6 +6,8 @@
 #include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/controller/node_addresses.hpp"
 #include "skiff/api/editors/networking.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
@@ -14,8 +16,14 @@ namespace {
 using client::Outcome;
 
 constexpr const char* kIsDefaultClass = "ingressclass.kubernetes.io/is-default-class";
+// On the built-in class, while it has left the default to another controller.
+constexpr const char* kWasDefaultClass = "skiff.io/was-default-class";
 // Secrets are read, not watched: there may be many, and few belong to Ingresses.
 constexpr Duration kSecretCheckPeriod = 30s;
+
+bool is_local_server(corev1::Node node) {
+  return wellknown::is_server_node(node) && node.labels().contains(wellknown::kLocalCluster);
+}
 
 class IngressController final : public controllers::LoopController {
  public:
@@ -25,6 +33,8 @@ class IngressController final : public controllers::LoopController {
         unsupported_(context.events) {
     enqueue({"", kIngressClass});
     watches(classes_, controllers::to_key({"", kIngressClass}));
+    watches(nodes_, controllers::to_key({"", kIngressClass}),
+            controllers::when::differs(is_local_server));
     watches(classes_, [this](auto) { return ingresses_.all(); });
     const auto warnings = [](auto service) { return unsupported_in_backend(service).warnings(); };
     watches<corev1::Service>([this](auto service) { return ingresses_.in_namespace(service.ns()); },
@@ -90,7 +100,8 @@ class IngressController final : public controllers::LoopController {
   }
 
   Task<Result<void>> ensure_class(Outcome* outcome) {
-    if (classes_.get("", kIngressClass)) co_return Result<void>();
+    if (const auto present = classes_.get("", kIngressClass))
+      co_return co_await yield_default(present, outcome);
     Document<networkingv1::IngressClass> builtin;
     builtin.edit().metadata().set_name(kIngressClass).annotations().set(kIsDefaultClass, "true");
     // As the newest default, it would take the place of the cluster's.
@@ -100,6 +111,26 @@ class IngressController final : public controllers::LoopController {
     }
     builtin.edit().spec().set_controller(kIngressController);
     SKIFF_CO_CHECK(co_await classes_.create(std::move(builtin), outcome));
+    co_return Result<void>();
+  }
+
+  // kind has no class, so its controllers serve the Ingresses that name none. In a local cluster,
+  // the built-in class is therefore the default only while there is no other controller. A user who
+  // makes it the default again keeps it so.
+  Task<Result<void>> yield_default(Ptr<networkingv1::IngressClass> builtin, Outcome* outcome) {
+    const bool has_other = std::ranges::any_of(classes_.list(), [](const auto& other) {
+      return other->spec().controller() != kIngressController;
+    });
+    const auto annotations = builtin->annotations();
+    const bool yielded = annotations.contains(kWasDefaultClass);
+    if (has_other == yielded || builtin->spec().controller() != kIngressController ||
+        (has_other && annotations[kIsDefaultClass] != "true") ||
+        std::ranges::none_of(nodes_.list(), [](const auto& n) { return is_local_server(*n); }))
+      co_return Result<void>();
+    SKIFF_CO_CHECK(co_await classes_.edit(builtin, outcome, [&](auto next) {
+      next.metadata().annotations().erase(has_other ? kIsDefaultClass : kWasDefaultClass);
+      next.metadata().annotations().set(has_other ? kWasDefaultClass : kIsDefaultClass, "true");
+    }));
     co_return Result<void>();
   }
 

@@ -1,4 +1,5 @@
 #include "server/extensions.hpp"
+#include "skiff/features/ingress/classes.hpp"
 
 namespace skiff::ingress {
 
@@ -31,6 +32,7 @@ void add_roles(registry::Extensions& registry) {
       {
           {{"create", "patch", "update"}, {"", "events.k8s.io"}, {"events"}},
           {create_and_read, networking, {"ingressclasses"}},
+          {{"update"}, networking, {"ingressclasses"}, {kIngressClass}},
           {read, networking, {"ingresses"}},
           {{"update"}, networking, {"ingresses/status"}},
           {{"create"}, apiextensions, {"customresourcedefinitions"}},
