@@ -35,7 +35,7 @@ export function routesOf(doc: Doc, forwarding: Forwarding | undefined): Route[] 
     const secured = ((doc.spec?.tls ?? []) as { hosts?: string[] }[]).flatMap((tls) => tls.hosts ?? []);
     return ((doc.spec?.rules ?? []) as Rule[]).flatMap((rule) =>
       (rule.http?.paths ?? []).map(({ path = "/", backend }) => {
-        const host = rule.host ?? address;
+        const host = rule.host ?? forwarding?.address ?? address;
         const secure = secured.includes(host);
         const href = address && !host.includes("*") ? url(secure, host, secure ? onHost("https", 443) : onHost("http", 80), path) : undefined;
         return { name: href ?? (rule.host ?? "*") + path, href, service: backend.service?.name };
@@ -47,7 +47,7 @@ export function routesOf(doc: Doc, forwarding: Forwarding | undefined): Route[] 
     return { name: href, href, note: `${name} ${port}` };
   };
   if (doc.kind === "Gateway") {
-    const host: string | undefined = doc.status?.addresses?.[0]?.value;
+    const host: string | undefined = doc.status?.addresses?.[0] && (forwarding?.address ?? doc.status.addresses[0].value);
     return ((doc.spec?.listeners ?? []) as { port: number; protocol: string; hostname?: string }[])
       .filter((l) => host && l.protocol.startsWith("HTTP") && !l.hostname?.includes("*"))
       .map((l) => exposed(l.port, "listener", l.protocol === "HTTPS", l.hostname ?? (host!.includes(":") ? `[${host}]` : host!)));
@@ -62,10 +62,15 @@ export function routesOf(doc: Doc, forwarding: Forwarding | undefined): Route[] 
       );
   }
   if (doc.kind !== "Service" || doc.spec?.type === "ExternalName") return [];
-  return ((doc.spec?.ports ?? []) as { port: number; nodePort?: number; protocol: string }[])
+  type Port = { port: number; nodePort?: number; protocol: string };
+  return ((doc.spec?.ports ?? []) as Port[])
     .filter((p) => p.protocol === "TCP")
     .map(({ port, nodePort }) => {
-      if (address) return exposed(port, "port", port === 443, address);
+      if (address) {
+        // A rootless cluster lists the host's numbers, in order, if any differs.
+        const href = url(port === 443, address, (forwarding && published.ports?.[doc.spec.ports.findIndex((p: Port) => p.port === port && p.protocol === "TCP")]?.port) || port);
+        return { name: href, href, note: `port ${port}` };
+      }
       if (forwarding && nodePort) return exposed(nodePort, "nodePort", port === 443, forwarding.address);
       return { name: `Port ${port}`, forward: port };
     });

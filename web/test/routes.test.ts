@@ -17,7 +17,9 @@ test("an Ingress link has the host's port and the scheme of its host", () => {
 
 test("a Service has a link if the host can reach it, and can be forwarded otherwise", () => {
   const doc = { kind: "Service", spec: { ports: [{ port: 81, nodePort: 30080, protocol: "TCP" }] } };
-  assert.deepEqual(names({ ...doc, status }, LOCAL), ["http://127.0.0.1:9081/"]);
+  const at = (entry: object) => names({ ...doc, status: { loadBalancer: { ingress: [entry] } } }, LOCAL);
+  assert.deepEqual(at({ ip: "10.41.3.1" }), ["http://10.41.3.1:81/"]);
+  assert.deepEqual(at({ ip: "127.41.3.1", ports: [{ port: 9082, protocol: "TCP" }] }), ["http://127.41.3.1:9082/"]);
   assert.deepEqual(names(doc, LOCAL), ["http://127.0.0.1:30081/"]);
   assert.deepEqual(names(doc), ["Port 81"]);
 });
@@ -28,6 +30,6 @@ test("a hostPort and a Gateway listener are linked at their port on the host", (
   assert.deepEqual(names(pod, LOCAL), ["http://127.0.0.1:9081/", "Port 90"]);
   assert.deepEqual(names(pod), ["Port 80", "Port 90"]);
   const gateway = { kind: "Gateway", spec: { listeners: [{ port: 81, protocol: "HTTP", hostname: "a.localhost" }] } };
-  assert.deepEqual(names({ ...gateway, status: { addresses: [{ value: "127.0.0.1" }] } }, LOCAL), ["http://a.localhost:9081/"]);
+  assert.deepEqual(names({ ...gateway, status: { addresses: [{ value: "10.41.2.1" }] } }, LOCAL), ["http://a.localhost:9081/"]);
   assert.deepEqual(names(gateway, LOCAL), []);
 });

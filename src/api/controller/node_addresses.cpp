@@ -4,6 +4,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
@@ -41,29 +42,21 @@ std::string external_address(corev1::Node node, std::string_view family) {
   return "";
 }
 
-std::string port_key(corev1::ServicePort port) {
-  return wellknown::port_name(port.protocol().str(), port.port());
-}
-
 // Only the server's node counts: other nodes can write their own annotations.
 std::string_view forwarded_ports(corev1::Node node) {
   if (!wellknown::is_server_node(node)) return "";
   return node.annotations()[wellknown::kForwardedPorts];
 }
 
-std::string forwarded_from(corev1::Node node) {
-  return wellknown::is_server_node(node) ? node.labels()[wellknown::kForwardedFrom] : "";
+std::string loopback_address(corev1::Node node) {
+  return wellknown::is_server_node(node) ? node.labels()[wellknown::kLoopbackAddress] : "";
 }
 
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.
 void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
-                         std::span<const ExposedPort> ports,
-                         std::span<const Ptr<corev1::Node>> nodes) {
-  const auto node =
-      std::ranges::find_if(nodes, [](const auto& n) { return !forwarded_ports(*n).empty(); });
-  if (node == nodes.end()) return;
-  const Result<Value> on_host = api::parse_json(forwarded_ports(**node));
+                         std::span<const ExposedPort> ports, corev1::Node node) {
+  const Result<Value> on_host = api::parse_json(forwarded_ports(node));
   if (!on_host) return;
   const auto host_port = [&](const ExposedPort& p) { return (*on_host)[p.key].as_int(p.number); };
   if (std::ranges::all_of(ports, [&](const auto& p) { return host_port(p) == p.number; })) return;
@@ -78,20 +71,12 @@ void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
 
 }  // namespace
 
-std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes) {
-  for (const auto& node : nodes) {
-    if (std::string host = forwarded_from(*node); !host.empty()) return host;
-  }
-  return "";
-}
-
 std::string balancer_pool(api::ObjectView object) {
   return object.labels()[wellknown::kBalancerPool];
 }
 
 bool keep_labeled_nodes(std::vector<Ptr<corev1::Node>>& nodes, std::string_view pool) {
-  if (!forwarding_host(nodes).empty() ||
-      std::ranges::none_of(nodes, [](const auto& node) { return has_k3s_label(*node); }))
+  if (std::ranges::none_of(nodes, [](const auto& node) { return has_k3s_label(*node); }))
     return false;
   std::erase_if(nodes, [&](const auto& node) {
     return !is_enabled_for_balancers(*node) || (!pool.empty() && balancer_pool(*node) != pool);
@@ -105,27 +90,16 @@ bool affects_balancer_addresses(corev1::Node previous, corev1::Node current) {
   if (balancer_pool(previous) != balancer_pool(current)) return true;
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   if (accepts_traffic(previous) != accepts_traffic(current)) return true;
-  if (forwarded_from(previous) != forwarded_from(current)) return true;
+  if (loopback_address(previous) != loopback_address(current)) return true;
   return accepts_traffic(current) && previous.status().addresses() != current.status().addresses();
 }
 
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
                                                      std::span<const Ptr<corev1::Node>> nodes,
-                                                     const std::set<std::string>& with_endpoints,
-                                                     const std::string& host) {
+                                                     const std::set<std::string>& with_endpoints) {
   using corev1::LoadBalancerIPMode;
   Document<corev1::LoadBalancerStatus> status;
   const auto ingress = status.edit().ingress();
-  if (!host.empty() &&
-      std::ranges::any_of(nodes, [](const auto& n) { return accepts_traffic(*n); })) {
-    std::vector<ExposedPort> ports;
-    for (const corev1::ServicePort port : service.spec().ports()) {
-      ports.push_back({port_key(port), port.protocol().str(), port.port()});
-    }
-    set_forwarded_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
-                        nodes);
-    return status;
-  }
   const bool local =
       service.spec().external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
   for (const auto& node : nodes) {
@@ -145,20 +119,21 @@ Document<corev1::LoadBalancerStatus> node_addresses(
     const std::function<bool(corev1::Node)>& serves) {
   Document<corev1::Service> dual_stack;
   dual_stack.edit().spec().set_ip_families(std::vector<std::string>{"IPv4", "IPv6"});
-  const std::vector<Ptr<corev1::Node>> all = nodes.list();
-  std::vector<Ptr<corev1::Node>> serving = all;
+  std::vector<Ptr<corev1::Node>> serving = nodes.list();
+  for (const auto& node : serving) {
+    const std::string address = loopback_address(*node);
+    if (address.empty()) continue;
+    Document<corev1::LoadBalancerStatus> status;
+    if (!serves || serves(*node))
+      set_forwarded_ports(status.edit().ingress().add().set_ip(address), ports, *node);
+    return status;
+  }
   keep_labeled_nodes(serving, "");
   std::erase_if(serving, [&](const auto& node) {
     return wellknown::runs_upstream_kubelet(*node) || (serves && !serves(*node));
   });
-  Document<corev1::LoadBalancerStatus> status =
-      balancer_status(*dual_stack, serving, {}, forwarding_host(all));
-  for (const auto entry : status.edit().ingress().items()) {
-    if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
-      set_forwarded_ports(entry, ports, all);
-    }
-    entry.clear_ip_mode();
-  }
+  Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, serving, {});
+  for (const auto entry : status.edit().ingress().items()) entry.clear_ip_mode();
   return status;
 }
 

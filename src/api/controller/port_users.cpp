@@ -1,7 +1,6 @@
 #include "skiff/api/controller/port_users.hpp"
 
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 
 namespace skiff::controllers {
@@ -25,10 +24,8 @@ PortNames service_port_names(api::corev1::Service service) {
 
 PortNames balancer_ports_on(api::corev1::Service service, api::corev1::Node node) {
   for (const auto entry : service.status().load_balancer().ingress()) {
-    // The nodes of a local cluster share the ports of their host.
-    const bool on_node = entry.ip_mode() == api::corev1::LoadBalancerIPMode::kProxy
-                             ? entry.ip() == node.labels()[wellknown::kForwardedFrom]
-                             : is_address_of(node, entry.ip());
+    const bool on_node = entry.ip_mode() != api::corev1::LoadBalancerIPMode::kProxy &&
+                         is_address_of(node, entry.ip());
     if (on_node && !entry.ip().empty()) return service_port_names(service);
   }
   return {};

@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "cluster_network.hpp"
 #include "owner_ports.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/resolv_conf.hpp"
@@ -129,6 +130,9 @@ Task<void> EgressProxy::expire_handshakes() {
 
 Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   const std::string address = to.address().to_string();
+  // No node serves this port of a load balancer, and the host would send it back.
+  if (cluster_network().range().contains(IpAddress::v4(to.address().to_v4().to_uint())))
+    co_return std::nullopt;
   std::optional<tcp::endpoint> forwarded;
   const bool restricted = address == kHostAddress && !host_ports_.contains(to.port());
   if (restricted) forwarded = forwarder_.find_listener(to.port());

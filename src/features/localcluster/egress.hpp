@@ -1,5 +1,5 @@
 // Egress for a local cluster: proxies TCP connections and DNS queries of its nodes and pods from
-// outside its namespaces. No other traffic leaves.
+// outside its namespaces. datagram_egress.hpp has UDP and ping.
 #pragma once
 
 #include <boost/asio/ip/udp.hpp>

@@ -2,6 +2,8 @@
 
 #include <unistd.h>
 
+#include "cluster_network.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -36,13 +38,8 @@ std::vector<IpAddress> host_ipv4_addresses() {
 // What the host can reach, with a description of each.
 std::vector<std::pair<Prefix, std::string>> known_destinations() {
   std::vector<std::pair<Prefix, std::string>> out;
-  auto route = netlink::Route::open();
-  const auto routes = route ? route->routes() : route.error();
-  for (const netlink::RouteEntry& entry : routes ? *routes : std::vector<netlink::RouteEntry>()) {
-    constexpr int kMinLength = 8;  // a VPN replaces the default route with shorter prefixes
-    if (!entry.destination || entry.destination->length < kMinLength) continue;
-    out.emplace_back(*entry.destination, "the route to " + entry.destination->to_string());
-  }
+  for (const Prefix& route : host_routes())
+    out.emplace_back(route, "the route to " + route.to_string());
   const auto add = [&](const IpAddress& address, const std::string& description) {
     if (!address.v6) out.emplace_back(Prefix{address, 32}, description);
   };
@@ -71,7 +68,8 @@ std::vector<IpAddress> HostNames::addresses_of(const std::string& name) const {
   if (found == hosts_.end() || name == "localhost") return {};
   std::vector<IpAddress> out;
   for (const IpAddress& listed : found->second) {
-    const IpAddress address = listed.loopback() ? host : listed;
+    const bool of_host = listed.loopback() && !wellknown::is_loopback_form(listed);
+    const IpAddress address = of_host ? host : listed;
     if (std::ranges::count(out, address) == 0) out.push_back(address);
   }
   return out;
@@ -106,7 +104,7 @@ std::string HostNames::translate(std::string response) {
 }
 
 Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster) {
-  std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
+  std::string text = "nameserver " + cluster_network().bridge().to_string() + "\n";
   const std::vector<std::string> domains = host_search_domains();
   if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
   const std::string path = cluster.file(kNodeResolvConf);
@@ -148,7 +146,12 @@ std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& set
                     hidden->second + ", so pods cannot reach outside hosts in it" + remedy);
     }
   };
-  check("node", *netlink::Ranges::parse(kBridgeNetwork), "");
+  // A cluster's own addresses avoid smaller networks.
+  const Prefix nodes = *Prefix::parse(wellknown::kLocalNetworks);
+  const auto covers_nodes = [&](const auto& destination) {
+    return destination.first.length <= nodes.length && destination.first.contains(nodes.address);
+  };
+  if (std::ranges::any_of(destinations, covers_nodes)) check("node", {{nodes}}, "");
   check("pod", options->node.cluster.cluster_cidr,
         "; create the cluster with -- --cluster-cidr CIDR");
   check("Service", options->node.cluster.service_cidr,

@@ -27,6 +27,10 @@ struct HostSockets {
 };
 Result<HostSockets> open_host_port(const std::string& address, ClusterPort port);
 
+// The port to try after `port`: the next one, or if it needs root, the one 9000 above it. Never
+// 9443.
+int next_host_port(int port);
+
 // The recorded ports of a stopped cluster that another program has taken.
 std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluster,
                                              const std::string& address);
@@ -40,8 +44,8 @@ class HostPorts {
   // open_free() for `wanted`.
   Result<HostSockets> open(const std::string& address, ClusterPort wanted,
                            const std::string& purpose);
-  // Calls `listen` with each port that is not reserved, until it succeeds: `wanted` and those above
-  // it, or if it needs root, those from 9000 above it. 9443 is tried only if it is wanted.
+  // Calls `listen` with each port that is not reserved, until it succeeds: `wanted`, and then
+  // each next_host_port().
   Result<void> open_free(ClusterPort wanted,
                          const std::function<Result<void>(std::uint16_t)>& listen);
   // Stores the choices of open(). Call it after the other functions, before suspending.

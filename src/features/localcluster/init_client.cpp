@@ -1,5 +1,6 @@
 #include "init_client.hpp"
 
+#include <fmt/format.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -87,6 +88,11 @@ Task<Result<asio::ip::udp::socket>> InitClient::connect_udp(std::string address,
 
 Result<void> InitClient::stop_machine(const std::string& name) {
   return send_init_message(init_.control, {{"stop", name}, {}});
+}
+
+Result<void> InitClient::route_balancer(int balancer, int machine) {
+  return send_init_message(init_.control,
+                           {{"route", fmt::to_string(balancer), fmt::to_string(machine)}, {}});
 }
 
 Result<void> InitClient::shut_down_machines() {

@@ -31,6 +31,8 @@ class InitClient {
   Result<void> start_machine(std::vector<std::string> fields);
   // Kills the machine. `on_exit` reports when it is gone.
   Result<void> stop_machine(const std::string& name);
+  // Sends the traffic for a load balancer's address to a machine. Both are given by number.
+  Result<void> route_balancer(int balancer, int machine);
   // Starts a graceful shutdown of every machine.
   Result<void> shut_down_machines();
 
@@ -39,6 +41,10 @@ class InitClient {
   int dns_tcp_listener() const noexcept { return listeners_[1]; }
   int dns_udp_socket() const noexcept { return listeners_[2]; }
   int syn_socket() const noexcept { return listeners_[3]; }
+  int udp_egress_socket() const noexcept { return listeners_[4]; }
+  int conntrack_socket() const noexcept { return listeners_[5]; }
+  int ping_socket() const noexcept { return listeners_[6]; }
+  pid_t pid() const noexcept { return init_.pid; }
 
  private:
   Task<void> read_messages();
@@ -50,7 +56,7 @@ class InitClient {
   asio::posix::stream_descriptor control_;
   Channel<int> tcp_sockets_;
   Channel<int> udp_sockets_;
-  std::vector<int> listeners_ = {-1, -1, -1, -1};
+  std::vector<int> listeners_ = std::vector(7, -1);
 };
 
 }  // namespace skiff::localcluster

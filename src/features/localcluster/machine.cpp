@@ -15,6 +15,7 @@
 #include <set>
 #include <string>
 
+#include "cluster_network.hpp"
 #include "host_names.hpp"
 #include "node_config.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -286,12 +287,11 @@ Result<void> configure_network(const MachineStart& start) {
     return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
-  const Prefix bridge_network = *Prefix::parse(kBridgeNetwork);
-  const Prefix address{*IpAddress::parse(machine_address(start.number)), bridge_network.length};
+  const ClusterNetwork& network = cluster_network();
+  const Prefix address{network.machine(start.number), network.machines().length};
   SKIFF_CHECK(route.add_address(eth0.index, address));
   SKIFF_CHECK(route.change_link(eth0.index, netlink::LinkChange{.up = true}));
-  return route.add_route(
-      netlink::RouteEntry{.gateway = *IpAddress::parse(kBridgeAddress), .interface = eth0.index});
+  return route.add_route(netlink::RouteEntry{.gateway = network.bridge(), .interface = eth0.index});
 }
 
 Result<void> redirect_output_to(const std::string& path) {

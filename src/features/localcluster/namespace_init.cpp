@@ -2,7 +2,9 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <linux/netlink.h>
 #include <linux/sched.h>
+#include <net/if.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <sched.h>
@@ -16,6 +18,8 @@
 #include <cerrno>
 #include <csignal>
 
+#include "cluster_network.hpp"
+#include "datagram_egress.hpp"
 #include "host_ports.hpp"
 #include "machine.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
@@ -24,7 +28,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/descriptor_passing.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
-#include "skiff/lib/linux/nftables.hpp"
+#include "skiff/lib/linux/ip_header.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -38,9 +42,8 @@ namespace {
 using netlink::IpAddress;
 using netlink::Prefix;
 
-constexpr const char* kBridge = "machines";
 constexpr std::size_t kMessageBytes = 64 * 1024;
-constexpr std::size_t kMaxDescriptors = 4;
+constexpr std::size_t kMaxDescriptors = 7;
 
 bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
 
@@ -131,28 +134,35 @@ std::uint16_t port_of(int fd) {
   return ntohs(in.sin_port);
 }
 
-// Redirects the connections that SynGate admits to the supervisor's listener. Other packets for
-// the outside are dropped, because this namespace does not forward.
-Result<void> redirect_egress_to(std::uint16_t port) {
-  constexpr std::uint8_t kTcp = IPPROTO_TCP;
+// Redirects packets for the outside that arrive on `interface` to a port of the supervisor.
+nft::Rule egress_rule(unsigned interface, std::uint8_t protocol, std::uint16_t port) {
   netlink::Bytes target;
-  nft::append_address(target, *IpAddress::parse(kBridgeAddress));
+  nft::append_address(target, cluster_network().bridge());
   netlink::Bytes target_port;
   nft::append_port(target_port, port);
   using nft::Compare;
   using nft::Reg;
   nft::Rule rule;
-  rule.meta(nft::Meta::iif, Reg{0})
-      .compare_u32(Compare::eq, Reg{0}, kLoopbackIndex)
+  nft::match_range(rule, nft::IpHeader().destination, cluster_network().range(), Compare::neq,
+                   Reg{0})
+      .meta(nft::Meta::iif, Reg{0})
+      .compare_u32(Compare::eq, Reg{0}, interface)
       .meta(nft::Meta::l4proto, Reg{1})
-      .compare(Compare::eq, Reg{1}, netlink::Bytes{kTcp})
+      .compare(Compare::eq, Reg{1}, netlink::Bytes{protocol})
       .load(Reg{2}, target)
       .load(Reg{3}, target_port)
       .dnat(nft::Family::ipv4, Reg{2}, Reg{3});
+  return rule;
+}
+
+// Redirects UDP, and the connections that SynGate admits. Other packets for the outside are
+// dropped, because this namespace does not forward them.
+Result<void> redirect_egress_to(std::uint16_t tcp_port, std::uint16_t udp_port) {
   nft::Batch batch(nft::Family::ipv4, "skiff-hub");
   batch.add_table();
   batch.add_chain("out", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat});
-  batch.add_rule("out", rule);
+  batch.add_rule("out", egress_rule(kLoopbackIndex, IPPROTO_TCP, tcp_port));
+  batch.add_rule("out", egress_rule(::if_nametoindex(kBridge), IPPROTO_UDP, udp_port));
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
   return nft::commit(*socket, std::move(batch));
 }
@@ -172,11 +182,17 @@ Result<void> make_bridge() {
   constexpr std::uint32_t kMtu = 1500;
   SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
   SKIFF_TRY(const auto bridge, route.link(kBridge));
-  const Prefix address{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
+  const Prefix address{cluster_network().bridge(), cluster_network().machines().length};
   SKIFF_CHECK(route.add_address(bridge.index, address));
   SKIFF_CHECK(route.change_link(bridge.index, netlink::LinkChange{.up = true}));
   return route.add_route(netlink::RouteEntry{.gateway = *IpAddress::parse(machine_address(1)),
                                              .interface = bridge.index});
+}
+
+Result<void> route_balancer(int balancer, int machine) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  return route.replace_route({.destination = host_prefix(cluster_network().balancer(balancer)),
+                              .gateway = cluster_network().machine(machine)});
 }
 
 Result<void> set_up_mounts() {
@@ -220,14 +236,20 @@ class NamespaceInit {
   Result<void> begin() {
     SKIFF_CHECK(set_up_mounts());
     SKIFF_CHECK(make_bridge());
-    SKIFF_TRY(const HostSockets out, open_host_port(kBridgeAddress, {0, false}));
-    SKIFF_TRY(const HostSockets dns_tcp, open_host_port(kBridgeAddress, {53, false}));
-    SKIFF_TRY(const HostSockets dns_udp, open_host_port(kBridgeAddress, {53, true}));
-    SKIFF_CHECK(redirect_egress_to(port_of(out.ipv4.get())));
+    const std::string bridge = cluster_network().bridge().to_string();
+    SKIFF_TRY(const HostSockets out, open_host_port(bridge, {0, false}));
+    SKIFF_TRY(const HostSockets udp_out, open_host_port(bridge, {0, true}));
+    SKIFF_TRY(const HostSockets dns_tcp, open_host_port(bridge, {53, false}));
+    SKIFF_TRY(const HostSockets dns_udp, open_host_port(bridge, {53, true}));
+    SKIFF_CHECK(redirect_egress_to(port_of(out.ipv4.get()), port_of(udp_out.ipv4.get())));
+    const UniqueFd conntrack(::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER));
+    if (!conntrack) return errno_error(errno, "failed to open a netlink socket");
+    SKIFF_TRY(const UniqueFd pings, open_ping_socket(kBridge));
     SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
-    return send_init_message(
-        control_,
-        {{"ready"}, {out.ipv4.get(), dns_tcp.ipv4.get(), dns_udp.ipv4.get(), gate.get()}});
+    return send_init_message(control_,
+                             {{"ready"},
+                              {out.ipv4.get(), dns_tcp.ipv4.get(), dns_udp.ipv4.get(), gate.get(),
+                               udp_out.ipv4.get(), conntrack.get(), pings.get()}});
   }
 
   void reap(int signal_fd) {
@@ -251,6 +273,12 @@ class NamespaceInit {
       const int type = fields.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
       const UniqueFd fd(::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
       (void)send_init_message(control_, {fields, {fd.get()}});
+      return;
+    }
+    if (fields[0] == "route" && fields.size() == 3) {
+      const auto routed =
+          route_balancer(std::atoi(fields[1].c_str()), std::atoi(fields[2].c_str()));
+      if (!routed) print_err("skiff: {}\n", routed.error().message);
       return;
     }
     if (fields[0] == "shutdown") {
@@ -313,11 +341,7 @@ class NamespaceInit {
 
 }  // namespace
 
-std::string machine_address(int number) {
-  const Prefix bridge_network = *Prefix::parse(kBridgeNetwork);
-  return IpAddress::v4(bridge_network.address.v4_value() + static_cast<std::uint32_t>(number))
-      .to_string();
-}
+std::string machine_address(int number) { return cluster_network().machine(number).to_string(); }
 
 Result<void> send_init_message(int fd, const InitMessage& message) {
   std::string text;
@@ -359,7 +383,7 @@ IdMappings find_id_mappings() {
   return mappings;
 }
 
-Result<InitProcess> start_init(const IdMappings& mappings) {
+Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
     return errno_error(errno, "failed to create a socket");
@@ -369,6 +393,7 @@ Result<InitProcess> start_init(const IdMappings& mappings) {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     ::prctl(PR_SET_NAME, "skiff-hub");
     ::close(ends[0]);
+    ::close(network_lock);
     release_inherited_lock();  // it would also lead nodes to the host's files
     return NamespaceInit(ends[1]).run();
   };

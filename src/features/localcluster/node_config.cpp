@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -117,7 +118,7 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
 
 Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
                                       const cmdutil::LocalClusterSettings& settings, int number,
-                                      const std::string& login_token) {
+                                      const std::string& login_token, HostAccess access) {
   SKIFF_TRY(const auto flags, server::list_server_flags(settings.server_flags));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
@@ -138,6 +139,9 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   labels.push_back(fmt::format("{}={}", wellknown::kRootless, ::geteuid() != 0));
+  const std::string loopback = wellknown::loopback_form(cluster_network().machine(1)).to_string();
+  labels.push_back(fmt::format("{}={}", wellknown::kLoopbackAddress,
+                               access == HostAccess::loopback ? loopback : ""));
   config.set("node-label", join(labels, ","));
   if (number == 1) {
     std::vector<std::string> names = api_server_names(settings);

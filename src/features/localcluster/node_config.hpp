@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "cluster_network.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
@@ -27,7 +28,7 @@ Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::st
 // get the server flags that they also have. `login_token` is that of RegistryLogins.
 Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
                                       const cmdutil::LocalClusterSettings& settings, int number,
-                                      const std::string& login_token);
+                                      const std::string& login_token, HostAccess access);
 
 // skiff up --node-size [NODE:]RESOURCE=QUANTITY,...
 

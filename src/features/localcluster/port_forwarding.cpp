@@ -1,8 +1,10 @@
 #include "port_forwarding.hpp"
 
+#include "cluster_network.hpp"
 #include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -62,9 +64,11 @@ PortForwarder::PortForwarder(Env env, InitClient& init_client, HostPorts& host_p
       changed_(env.executor),
       tasks_(env.executor) {}
 PortForwarder::~PortForwarder() = default;
+PortForwarder::Relay::~Relay() { listener_->close(); }
 
 Task<void> PortForwarder::stop() {
   stopping_ = true;
+  proxy_relays_.clear();
   for (auto& [port, listener] : listeners_) listener->close();
   co_await tasks_.cancel_and_join();
 }
@@ -111,6 +115,11 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
 }
 
 void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTarget& target) {
+  listeners_.emplace(port, listen(port, std::move(sockets), target));
+}
+
+PortForwarder::ListenerPtr PortForwarder::listen(ClusterPort port, HostSockets sockets,
+                                                 const PortTarget& target) {
   const auto serve = [&](UniqueFd fd, bool v6) {
     auto one = std::make_shared<Listener>(env_.executor);
     one->target = target;
@@ -127,7 +136,52 @@ void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTar
   if (sockets.ipv6) listener->ipv6 = serve(std::move(sockets.ipv6), true);
   listener->address = fmt::format("{}:{}", address_, sockets.port);
   listener->host_port = sockets.port;
-  listeners_.emplace(port, listener);
+  return listener;
+}
+
+Result<std::unique_ptr<PortForwarder::Relay>> PortForwarder::open_relay(const std::string& address,
+                                                                        ClusterPort on_host,
+                                                                        const PortTarget& target) {
+  SKIFF_TRY(HostSockets sockets, open_host_port(address, on_host));
+  return std::make_unique<Relay>(listen(on_host, std::move(sockets), target));
+}
+
+void PortForwarder::follow_ingress_proxy(const api::Value& node) {
+  const auto metadata = api::corev1::Node(node).metadata();
+  std::set<ClusterPort> ports;
+  for (const auto text : split_nonempty(metadata.annotations()[wellknown::kOpenProxyPorts], ",")) {
+    if (const auto number = parse_integer<std::uint16_t>(text)) ports.insert({*number, false});
+  }
+  // The node must not choose where the supervisor listens.
+  const std::string own = wellknown::loopback_form(cluster_network().machine(1)).to_string();
+  const std::string address = metadata.labels()[wellknown::kLoopbackAddress] == own ? own : "";
+  if (stopping_ || (ports == proxy_ports_ && address == loopback_address_)) return;
+  proxy_ports_ = std::move(ports);
+  loopback_address_ = address;
+  reconcile();
+}
+
+// Ingresses and Gateways show the node's loopback address, with the numbers that their ports have
+// on localhost. Their own numbers work too if this user may listen on them.
+void PortForwarder::relay_proxy_ports() {
+  auto previous = std::exchange(proxy_relays_, {});
+  if (loopback_address_.empty()) return;
+  const auto is_unused = [this](std::uint16_t number) {
+    return std::ranges::none_of(listeners_, [&](const auto& entry) {
+      return proxy_ports_.contains(entry.first) && entry.second->host_port == number;
+    });
+  };
+  for (const auto& [port, listener] : listeners_) {
+    if (!proxy_ports_.contains(port)) continue;
+    for (const std::uint16_t number : {listener->host_port, port.number}) {
+      std::unique_ptr<Relay>& relay = proxy_relays_[{port, number}];
+      if (!relay) relay = std::move(previous[{port, number}]);
+      if (relay || (number != listener->host_port && !is_unused(number))) continue;
+      const PortTarget target{PortTarget::Kind::ingress, "", machine_address(1), port.number};
+      if (auto opened = open_relay(loopback_address_, {number, false}, target))
+        relay = std::move(*opened);
+    }
+  }
 }
 
 std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
@@ -185,7 +239,10 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
 void PortForwarder::reconcile() {
   PortPlan wanted;
   for (const auto& [uid, owner] : owners_) {
-    for (const auto& [port, target] : owner.plan) add_target(wanted, port, target);
+    for (const auto& [port, target] : owner.plan) {
+      if (target.kind != PortTarget::Kind::balancer || !proxy_ports_.contains(port))
+        add_target(wanted, port, target);
+    }
   }
   std::erase_if(listeners_, [&](const auto& entry) {
     if (!wanted.contains(entry.first)) entry.second->close();
@@ -203,6 +260,7 @@ void PortForwarder::reconcile() {
   if (const Result<void> recorded = host_ports_.commit(); !recorded) {
     log::warn("up", "failed to record the forwarded ports", {{"error", recorded.error()}});
   }
+  relay_proxy_ports();
   write_file();
   record_events();
   changed_.notify_all();

@@ -20,7 +20,21 @@
 namespace skiff::localcluster {
 
 class PortForwarder {
+  struct Listener;
+
  public:
+  // A port that is forwarded until this is destroyed.
+  class Relay {
+   public:
+    explicit Relay(std::shared_ptr<Listener> listener) : listener_(std::move(listener)) {}
+    Relay(const Relay&) = delete;
+    Relay& operator=(const Relay&) = delete;
+    ~Relay();
+
+   private:
+    std::shared_ptr<Listener> listener_;
+  };
+
   PortForwarder(Env env, InitClient& init_client, HostPorts& host_ports, std::string address,
                 std::string file);
   ~PortForwarder();
@@ -34,6 +48,12 @@ class PortForwarder {
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
   void watch(client::Client& client, std::int64_t nodes);
+  // Forwards a port of one of the cluster's own loopback addresses, which is neither recorded nor
+  // listed.
+  Result<std::unique_ptr<Relay>> open_relay(const std::string& address, ClusterPort on_host,
+                                            const PortTarget& target);
+  // Call it whenever the first Node changes.
+  void follow_ingress_proxy(const api::Value& node);
   // For a Node that was deleted and created again.
   void annotate_again();
   // Where a TCP port is forwarded from, by its number on the host, or else in the cluster.
@@ -42,7 +62,6 @@ class PortForwarder {
   Task<void> stop();
 
  private:
-  struct Listener;
   struct UdpFlow;
   struct PortOwner {
     PortPlan plan;
@@ -52,6 +71,8 @@ class PortForwarder {
   using ListenerPtr = std::shared_ptr<Listener>;
 
   void forward(ClusterPort port, HostSockets sockets, const PortTarget& target);
+  ListenerPtr listen(ClusterPort port, HostSockets sockets, const PortTarget& target);
+  void relay_proxy_ports();
   void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
@@ -79,6 +100,10 @@ class PortForwarder {
   std::multimap<ClusterPort, ListenerPtr> listeners_;
   std::vector<std::unique_ptr<client::Informer>> informers_;
   std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster
+  std::set<ClusterPort> proxy_ports_;  // that the Ingress proxy has open on the first node
+  std::string loopback_address_;       // of that node; "" if the host has a route to it
+  // On that address, by the port's numbers in the cluster and on the host.
+  std::map<std::pair<ClusterPort, std::uint16_t>, std::unique_ptr<Relay>> proxy_relays_;
   std::unique_ptr<client::EventRecorder> events_;
   api::Value annotated_;  // what was last written to the Node
   Signal changed_;

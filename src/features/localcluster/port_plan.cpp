@@ -24,7 +24,8 @@ bool is_ipv4(const std::string& text) {
 void add_target(PortPlan& plan, ClusterPort port, const PortTarget& target) {
   if (port.number == 0) return;
   const auto [it, inserted] = plan.try_emplace(port, target);
-  if (!inserted && target < it->second) it->second = target;
+  const auto rank = [](const PortTarget& t) { return std::tie(t.kind, t.created, t); };
+  if (!inserted && rank(target) < rank(it->second)) it->second = target;
 }
 
 PortPlan ports_of_service(const api::Value& object) {
@@ -47,6 +48,8 @@ PortPlan ports_of_service(const api::Value& object) {
     }
     if (!is_ipv4(target.address)) continue;
     add_target(plan, {node_port, udp}, target);
+    target.kind = PortTarget::Kind::balancer;
+    target.created = service.metadata().json()["creationTimestamp"].as_string();
     if (balanced) add_target(plan, {number, udp}, target);
   }
   return plan;

@@ -17,12 +17,14 @@ struct ClusterPort {
 };
 
 struct PortTarget {
-  // If several claim a port, the first of these wins, as on a node.
-  enum class Kind : std::uint8_t { api, service, ready_pod, pod, ingress, gateway, node };
+  // If several claim a port, the first of these wins, as on a node. A load balancer gets only what
+  // no pod has and the Ingress proxy has not opened.
+  enum class Kind : std::uint8_t { api, service, ready_pod, pod, balancer, ingress, gateway, node };
   Kind kind = Kind::node;
   std::string name;     // for `skiff ls`
   std::string address;  // IPv4, in the cluster
   std::uint16_t port = 0;
+  std::string created = {};  // of a load balancer: the oldest wins
   auto operator<=>(const PortTarget&) const = default;
 };
 

@@ -12,7 +12,10 @@
 #include <set>
 #include <string>
 
+#include "datagram_egress.hpp"
 #include "egress.hpp"
+#include "host_link.hpp"
+#include "load_balancers.hpp"
 #include "node_config.hpp"
 #include "operations.hpp"
 #include "owner_ports.hpp"
@@ -37,6 +40,7 @@
 #include "skiff/program/daemon/heap_maintenance.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -167,15 +171,18 @@ class Supervisor {
     while (started && !exiting_) co_await changed_.wait();
     service_proxy_.close();
     co_await tasks_.cancel_and_join();
+    balancers_.reset();
     if (ports_) co_await ports_->stop();
     if (shutting_down_) ::unlink(cluster_.file("ports").c_str());
     if (registry_) co_await registry_->stop();
     if (egress_) co_await egress_->stop();
+    if (datagrams_) co_await datagrams_->stop();
   }
 
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
+    link_to_host();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, host_ports_, settings_.address,
                                              cluster_.file("ports"));
     SKIFF_CO_CHECK(open_ports());  // chooses the registry's port
@@ -184,6 +191,8 @@ class Supervisor {
     egress_->allow_host_ports(settings_.allow_host_ports);
     egress_->alias_registry(settings_.original_registry_ports);
     egress_->start();
+    datagrams_ = std::make_unique<DatagramEgress>(env_, init_client_);
+    datagrams_->start();
     SKIFF_CO_CHECK(start_forwarding());
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
     tasks_.spawn("search domains", follow_search_domains());
@@ -192,6 +201,25 @@ class Supervisor {
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", daemon::trim_memory(&clock_));
     co_return Result<void>();
+  }
+
+  void link_to_host() {
+    if (::geteuid() != 0) return;
+    auto link = HostLink::create(init_client_.pid());
+    if (link) host_link_ = std::move(*link);
+    if (link) return;
+    log::warn("up", "failed to connect the host to the cluster's network; using loopback addresses",
+              {{"error", link.error()}});
+  }
+
+  HostAccess host_access() const { return host_link_ ? HostAccess::routed : HostAccess::loopback; }
+
+  void start_load_balancers() {
+    const auto options = server::parse_server_options(settings_.server_flags);
+    if (options && options->node.disabled("servicelb")) return;
+    balancers_ =
+        std::make_unique<LoadBalancers>(env_, *client_, init_client_, *ports_, host_access());
+    balancers_->start(tasks_);
   }
 
   Result<void> open_ports() {
@@ -249,7 +277,7 @@ class Supervisor {
       SKIFF_CHECK(cgroups_->set_limits(name, node_limits(size, cgroups_->layout())));
     }
     SKIFF_TRY(const std::string config,
-              write_node_config(cluster_, settings_, number, logins_.token()));
+              write_node_config(cluster_, settings_, number, logins_.token(), host_access()));
     std::vector<std::string> fields = {fmt::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
@@ -307,6 +335,7 @@ class Supervisor {
     if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
     watch_nodes();
+    start_load_balancers();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
     for (;;) {
       ports_->watch(*client_, settings_.nodes);
@@ -327,6 +356,7 @@ class Supervisor {
     nodes_ = std::make_unique<client::Informer>(env_, *client_, client::resources::kNodes, options);
     nodes_->add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& node) {
       if (!node) return;
+      if (cmdutil::node_number(node->name()) == 1) ports_->follow_ingress_proxy(node->root());
       const std::string earlier = std::exchange(node_uids_[node->name()], node->uid());
       if (earlier.empty() || earlier == node->uid() || exiting_) return;
       ports_->annotate_again();
@@ -388,10 +418,13 @@ class Supervisor {
   BlockingPool blocking_;
   Env env_;
   InitClient init_client_;
+  std::unique_ptr<HostLink> host_link_;
   RegistryLogins logins_;
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> egress_;
+  std::unique_ptr<DatagramEgress> datagrams_;
   std::unique_ptr<PortForwarder> ports_;
+  std::unique_ptr<LoadBalancers> balancers_;
   std::unique_ptr<LocalRegistry> registry_;
   std::unique_ptr<client::Informer> nodes_;
   std::map<std::string, std::string> node_uids_;  // by name, also of deleted Nodes
@@ -410,8 +443,9 @@ Result<int> run_supervisor(const cmdutil::LocalCluster& cluster, const std::stri
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
+  SKIFF_TRY(const UniqueFd network_lock, claim_network(cluster, clusters));
   // This forks, so it must precede the first thread.
-  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
+  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings(), network_lock.get()));
   int exit_code = 0;
   {
     asio::io_context io(1);

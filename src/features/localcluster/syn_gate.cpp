@@ -1,6 +1,5 @@
 #include "syn_gate.hpp"
 
-#include <linux/filter.h>
 #include <linux/if_ether.h>
 #include <net/if.h>
 #include <netinet/ip.h>
@@ -9,7 +8,7 @@
 
 #include <cstring>
 
-#include "skiff/features/localcluster/namespace_init.hpp"
+#include "cluster_network.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 
 namespace skiff::localcluster {
@@ -19,15 +18,6 @@ struct SegmentHeaders {
   iphdr ip;
   tcphdr tcp;
 };
-
-// RFC 1071, in network order. Headers have an even length.
-std::uint16_t internet_checksum(std::string_view bytes, std::uint32_t sum = 0) {
-  for (std::size_t i = 0; i + 1 < bytes.size(); i += 2) {
-    sum += static_cast<std::uint8_t>(bytes[i]) * 256U + static_cast<std::uint8_t>(bytes[i + 1]);
-  }
-  while (sum > 0xffff) sum = (sum & 0xffffU) + (sum >> 16U);
-  return htons(static_cast<std::uint16_t>(~sum));
-}
 
 // Packets from a veth device lack the TCP checksum, which is left to hardware.
 std::string make_segment(SegmentHeaders h, std::string_view options) {
@@ -51,6 +41,13 @@ SegmentHeaders headers_of(const std::string& packet) {
 
 }  // namespace
 
+std::uint16_t internet_checksum(std::string_view bytes, std::uint32_t sum) {
+  for (std::size_t i = 0; i < bytes.size(); ++i)
+    sum += static_cast<std::uint8_t>(bytes[i]) * (i % 2 == 0 ? 256U : 1U);
+  while (sum > 0xffff) sum = (sum & 0xffffU) + (sum >> 16U);
+  return htons(static_cast<std::uint16_t>(~sum));
+}
+
 Result<UniqueFd> open_syn_socket(const char* interface) {
   constexpr std::uint32_t kHeadersOnly = sizeof(iphdr) + 60;
   sock_filter code[] = {BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 0),
@@ -64,7 +61,11 @@ Result<UniqueFd> open_syn_socket(const char* interface) {
                         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TH_SYN, 0, 1),
                         BPF_STMT(BPF_RET | BPF_K, kHeadersOnly),
                         BPF_STMT(BPF_RET | BPF_K, 0)};
-  const sock_fprog filter{std::size(code), code};
+  return open_packet_socket(interface, code);
+}
+
+Result<UniqueFd> open_packet_socket(const char* interface, std::span<sock_filter> code) {
+  const sock_fprog filter{static_cast<std::uint16_t>(code.size()), code.data()};
   sockaddr_ll at{};
   at.sll_family = AF_PACKET;
   at.sll_protocol = htons(ETH_P_IP);
@@ -78,7 +79,7 @@ Result<UniqueFd> open_syn_socket(const char* interface) {
 }
 
 Task<SynGate::Syn> SynGate::next() {
-  const netlink::Prefix bridge_network = *netlink::Prefix::parse(kBridgeNetwork);
+  const netlink::Prefix bridge_network = cluster_network().machines();
   for (;;) {
     Syn syn;
     syn.packet.resize(128);

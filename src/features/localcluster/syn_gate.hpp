@@ -7,10 +7,12 @@
 // needs neither a TUN device nor nfnetlink_queue, which some kernels lack.
 #pragma once
 
+#include <linux/filter.h>
 #include <linux/if_packet.h>
 
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
+#include <span>
 #include <string>
 
 #include "skiff/lib/base/task.hpp"
@@ -20,7 +22,13 @@ namespace skiff::localcluster {
 
 inline constexpr int kLoopbackIndex = 1;  // in every network namespace
 
-// Opens a socket that receives the SYN packets that arrive on `interface`. Needs CAP_NET_RAW.
+// RFC 1071, in network order.
+std::uint16_t internet_checksum(std::string_view bytes, std::uint32_t sum = 0);
+
+// Opens a socket that receives the IPv4 packets that arrive on `interface` and that the filter
+// `code` accepts. Needs CAP_NET_RAW.
+Result<UniqueFd> open_packet_socket(const char* interface, std::span<sock_filter> code);
+// The same for SYN packets.
 Result<UniqueFd> open_syn_socket(const char* interface);
 
 class SynGate {

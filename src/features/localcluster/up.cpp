@@ -19,6 +19,7 @@
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
@@ -67,9 +68,9 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     print_err("warning: ignoring the proxy: {}\n", saved.error().message);
   }
-  auto variables = daemon::local_proxy_environment(cluster.file("proxy.env"),
-                                                   kBridgeNetwork + std::string(",") + kHostName,
-                                                   kHostLoopbackName, cmdutil::kHostRoot);
+  auto variables = daemon::local_proxy_environment(
+      cluster.file("proxy.env"), wellknown::kLocalNetworks + std::string(",") + kHostName,
+      kHostLoopbackName, cmdutil::kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   if (cmdutil::in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
   std::ranges::move(login_variables(), std::back_inserter(variables));

@@ -50,10 +50,11 @@ bool is_pod_link(std::string_view link, const std::string& bridge) {
   return !bridge.empty() && (link == bridge || network::is_cluster_link(link));
 }
 
-// Bridges of other container engines and of virtual machines, which no other machine can reach.
-// They often have an address before the uplink does.
+// Links to other container engines, virtual machines and local clusters, which no other machine can
+// reach. They often have an address before the uplink does.
 bool is_local_bridge(std::string_view link) {
-  for (const char* prefix : {"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}) {
+  for (const char* prefix :
+       {"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "skiff-up-"}) {
     if (link.starts_with(prefix)) return true;
   }
   return link.starts_with("br-") && link.size() == 15;  // Docker appends 12 digits of an ID

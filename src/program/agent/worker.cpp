@@ -11,9 +11,11 @@
 
 #include "balancer_ports.hpp"
 #include "image_preload.hpp"
+#include "loopback_network.hpp"
 #include "skiff/api/wellknown/autonomous_node.hpp"
 #include "skiff/api/wellknown/cluster_versions.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -287,6 +289,13 @@ void Worker::create_kubelet() {
   const Env env = component_env(env_, "kubelet");
   const ComponentScope scope(env);
   network::PodNetwork* network = pod_network();
+  const auto& labels = options_.kubelet.node_labels;
+  const auto label = labels.find(wellknown::kLoopbackAddress);
+  if (const auto address = IpAddress::parse(label == labels.end() ? "" : label->second);
+      address && network != nullptr) {
+    if (!loopback_network_) loopback_network_ = make_loopback_network(env_, *network, *address);
+    network = loopback_network_.get();
+  }
   if (component_pods_ && network != nullptr) {
     component_pods_->set_network(*std::exchange(network, component_pods_.get()));
     options_.kubelet.builtin_pods = component_pods_->manifests();

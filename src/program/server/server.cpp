@@ -12,6 +12,7 @@
 #include "leader.hpp"
 #include "served_api.hpp"
 #include "skiff/api/client/strand_client.hpp"
+#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -92,6 +93,10 @@ Result<HostChoices> prepare_start(ServerOptions& options) {
   for (const auto& feature : node.features) {
     SKIFF_CHECK(feature->add_controllers(node, options.controllers.additional));
   }
+  // The supervisor of a local cluster is its load balancer controller.
+  if (std::ranges::count(options.worker.labels, wellknown::kLocalCluster, &daemon::KeyValue::key) !=
+      0)
+    options.controllers.disabled.insert("service-lb");
   if (state.uses_sqlite()) SKIFF_CHECK(store::reject_obsolete_database(state.sqlite.path));
   if (::access((node.data_dir + "/pki").c_str(), F_OK) != 0) {
     SKIFF_CHECK(daemon::check_port_is_free(node.bind_address, node.https_port, "--https-port"));

@@ -215,7 +215,7 @@ def test_the_builtin_kubectl_agrees_with_kubectl(user, api):
     user.kubectl("apply -f map.yaml")
     assert user.skiff("kubectl diff -f map.yaml").stdout == ""
     user.kubectl("create ingress web --rule=a.localhost/*=web:80,tls=secret --rule=/old=absent:http")
-    api.wait("ingress", "web", lambda ingress: "127.0.0.1" in str(ingress["status"]))
+    api.wait("ingress", "web", lambda ingress: len(ingress["status"]["loadBalancer"].get("ingress", [])) == 2)
     assert (
         user.skiff("kubectl describe ingress web").stdout.split() == user.kubectl("describe ingress web").stdout.split()
     )

@@ -193,12 +193,10 @@ def test_tcp_ports_open_on_the_host(dev, api):
         load_balancer("local", "web", 7005, externalTrafficPolicy="Local"),
         load_balancer("direct", "web", 81, allocateLoadBalancerNodePorts=False),
     )
-    (ip,) = addresses(api.wait("service", "web", addresses))
-    moved = dev.port("shop", "store/direct:81")
-    wait_for(
-        "the Service to show its port", lambda: f"127.0.0.1:{moved}" in dev.kubectl("get service/direct").stdout.split()
-    )
-    for address, port in ("127.0.0.1", 7001), (ip, 7003), (ip, 7005), ("127.0.0.1", moved):
+    web, local, direct = (addresses(api.wait("service", name, addresses))[0] for name in ("web", "local", "direct"))
+    assert f"{direct}:9081" in dev.kubectl("get service/direct").stdout.split()
+    forwarded = [("127.0.0.1", port) for port in (7001, 7003, 7005, dev.port("shop", "store/direct:81"))]
+    for address, port in (web, 7003), (local, 7005), (direct, 9081), *forwarded:
         wait_for(f"port {port}", lambda: fetch(port, address=address) == "busybox says hello")
     api.delete("pod", "web")
     api.delete("service", "web", "local", "direct")
@@ -223,16 +221,6 @@ def test_udp_ports_open_on_the_host(dev, api):
     api.delete("pod", "echo")
     api.delete("service", "echo")
     wait_for_closed_ports(dev)
-
-
-def test_a_load_balancer_does_not_take_the_port_of_the_ingress(dev, api):
-    dev.skiff("kubectl create ingress early --rule=early.localhost/*=early:80")
-    api.wait("ingress", "early", addresses)
-    api.create(load_balancer("late", "late", 80))
-    api.wait_event("late", text="reserved by skiff (ingress)")
-    assert not addresses(api.get("service", "late"))
-    api.delete("service", "late")
-    api.delete("ingress", "early")
 
 
 def test_pods_reach_the_host(dev, api):
@@ -362,7 +350,7 @@ def push_and_open_in_a_browser(dev, api):
     wait_for_version("version-1")
     browser = "chromium --headless --no-sandbox --disable-gpu --dump-dom http://shop.localhost:9080/"
     assert "version-1" in dev.run(*browser.split()).stdout
-    api.wait("ingress", "shop", lambda ingress: addresses(ingress) == ["127.0.0.1"])
+    api.wait("ingress", "shop", lambda ingress: addresses(ingress) == ["127.41.2.1"])
     wait_for("the Ingress to show its port", lambda: "9080" in dev.kubectl("get ingress/shop").stdout.split())
     api.create(FILES["gateway.yaml"])
     wait_for("the Gateway on its published port", lambda: fetch(7000, address="localhost") == "version-1")

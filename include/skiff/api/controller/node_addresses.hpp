@@ -19,9 +19,9 @@ struct ExposedPort {
   std::int64_t number = 0;
 };
 
-// The addresses of both IP families, without ipMode. If a local cluster forwards any of `ports`
-// from another number, its address lists the host's numbers for all of them. Leaves out the nodes
-// for which `serves`, if given, is false.
+// The addresses of both IP families, without ipMode. Leaves out the nodes for which `serves`, if
+// given, is false. A rootless local cluster has only its first node's loopback address, which lists
+// the host's numbers for all of `ports` if any differs.
 api::Document<api::corev1::LoadBalancerStatus> node_addresses(
     client::TypedInformer<api::corev1::Node> nodes, std::span<const ExposedPort> ports = {},
     const std::function<bool(api::corev1::Node)>& serves = nullptr);
@@ -34,23 +34,18 @@ bool affects_node_addresses(api::corev1::Node previous, api::corev1::Node curren
 // The maximum number of addresses to publish. Clients need only a few.
 inline constexpr std::size_t kMaxBalancerAddresses = 32;
 
-// The address of the host whose ports the nodes of a local cluster share, according to the server's
-// node; "" in other clusters.
-std::string forwarding_host(std::span<const api::Ptr<api::corev1::Node>> nodes);
-
 // The value of k3s' label lbpool on a Node or a Service, or "".
 std::string balancer_pool(api::ObjectView object);
 // If any of `nodes` has k3s' label enablelb, keeps those where it is "true" and that are in `pool`
-// ("": any), and returns true. The labels have no effect with a forwarding_host().
+// ("": any), and returns true.
 bool keep_labeled_nodes(std::vector<api::Ptr<api::corev1::Node>>& nodes, std::string_view pool);
 
 // Whether a change of a node may change the addresses of load balancers. Either may be unset.
 bool affects_balancer_addresses(api::corev1::Node previous, api::corev1::Node current);
 
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
-// `host` is the forwarding_host().
 api::Document<api::corev1::LoadBalancerStatus> balancer_status(
     api::corev1::Service service, std::span<const api::Ptr<api::corev1::Node>> nodes,
-    const std::set<std::string>& with_endpoints, const std::string& host = "");
+    const std::set<std::string>& with_endpoints);
 
 }  // namespace skiff::controllers

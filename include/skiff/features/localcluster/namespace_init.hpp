@@ -3,12 +3,13 @@
 // mount, link or rule remains. Its bridge connects the machines, each of which runs one node in its
 // own namespaces.
 //
-// All external traffic passes through the supervisor, which stays outside. A socket remains in the
-// network namespace where it was created, so the two processes pass sockets to each other.
+// Apart from root's HostLink, all external traffic passes through the supervisor, which stays
+// outside. A socket remains in the network namespace where it was created, so the two processes
+// pass sockets to each other.
 //
 //   outside                         | inside
 //   127.0.0.1:6443  --> supervisor ---socket--> machine 1, the API and the node ports
-//   the network     <-- supervisor <--socket--- TCP and DNS queries of all machines and pods
+//   the network     <-- supervisor <--socket--- TCP, UDP and pings of all machines and pods
 //
 // Because it forks, the process is a single-threaded loop of blocking calls.
 #pragma once
@@ -23,10 +24,9 @@
 
 namespace skiff::localcluster {
 
-// The machines' network. The namespace init has its last address, and machine N its Nth.
-inline constexpr const char* kBridgeNetwork = "10.41.0.0/24";
-inline constexpr const char* kBridgeAddress = "10.41.0.254";
+inline constexpr const char* kBridge = "machines";
 inline constexpr int kMaxMachines = 250;
+// Only for a supervisor and the processes that it forks; see cluster_network().
 std::string machine_address(int number);
 // Pods reach the ports of the host's loopback interface that the user allows under this name.
 inline constexpr const char* kHostName = "host.skiff.internal";
@@ -41,10 +41,12 @@ inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 //   to init         socket tcp|udp         request a socket in the inner network
 //                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
 //                                          start a machine; GROUPS are cgroup files to write "0" to
+//                   route BALANCER MACHINE send a load balancer's traffic to a machine, by numbers
 //                   stop NAME              kill a machine and its pods
 //                   shutdown               shut all machines down gracefully
 //   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
-//                                          and the packet socket of syn_gate.hpp
+//                                          the packet socket of syn_gate.hpp, and the UDP,
+//                                          conntrack and ping sockets of datagram_egress.hpp
 //                   socket tcp|udp + descriptor
 //                   ended NAME             the machine has exited, or failed to start
 //                   failed WHY             the namespace init could not start
@@ -71,7 +73,8 @@ struct InitProcess {
   int control = -1;
 };
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
-Result<InitProcess> start_init(const IdMappings& mappings);
+// `network_lock` is that of claim_network(), which the child closes.
+Result<InitProcess> start_init(const IdMappings& mappings, int network_lock);
 
 // Runs `function` in a child that is root in the user namespace, for example to access files owned
 // by mapped UIDs, and returns its exit code. `namespaces` are CLONE_NEW* flags for further ones.

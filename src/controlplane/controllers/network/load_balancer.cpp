@@ -153,7 +153,6 @@ class LoadBalancerController final : public LoopController {
           "the built-in load balancer uses the nodes' addresses, and ignores spec.loadBalancerIP");
     }
     auto nodes = nodes_.list();
-    const std::string host = forwarding_host(nodes);
     const bool has_pools = keep_labeled_nodes(nodes, balancer_pool(service));
     if (has_pools && nodes.empty()) {
       event(service, "Warning", "UnAvailableLoadBalancer",
@@ -176,10 +175,9 @@ class LoadBalancerController final : public LoopController {
       const auto& [node, conflict_on_node] = *conflicts.begin();
       event(service, "Warning", "PortNotAvailable",
             "no address for this load balancer on " + node + ": port " + conflict_on_node);
-      if (!host.empty()) return {};
       std::erase_if(nodes, [&](const auto& n) { return conflicts.contains(n->name()); });
     }
-    return balancer_status(service, nodes, nodes_with_endpoints(service), host);
+    return balancer_status(service, nodes, nodes_with_endpoints(service));
   }
 
   CachedResource<corev1::Service> services_ = reconciles<corev1::Service>();

@@ -13,6 +13,7 @@
 #include <functional>
 #include <set>
 
+#include "cluster_network.hpp"
 #include "host_ports.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
@@ -325,8 +326,8 @@ Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& c
         run_as_cluster_root([&] { return sys::copy_tree(server_dir, staged + "/node-1", kept); }));
   }
   const auto of_host = [](const sys::TreeEntry& entry) {
-    return entry.path == "proxy.env" || entry.path == kPortRecordsFile ? sys::Transfer::share
-                                                                       : sys::Transfer::skip;
+    const bool is_address = entry.path == kPortRecordsFile || entry.path == kNetworkRecordFile;
+    return entry.path == "proxy.env" || is_address ? sys::Transfer::share : sys::Transfer::skip;
   };
   SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, of_host));
   if (!keeps_keys) return std::optional<store::Revision>();

@@ -6,6 +6,7 @@
 
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/wellknown/component_labels.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::proxy {
@@ -48,7 +49,10 @@ std::vector<IpAddress> load_balancer_ips(corev1::Service service, bool v6) {
     // With ipMode Proxy, traffic must go through the load balancer (KEP-1860).
     const auto mode = ingress.ip_mode();
     if (!mode.empty() && mode != corev1::LoadBalancerIPMode::kVIP) continue;
-    if (const auto a = address_of(ingress.ip(), v6)) ips.push_back(*a);
+    const auto a = address_of(ingress.ip(), v6);
+    if (a) ips.push_back(*a);
+    // The pods of a local cluster translate this address before it reaches the node.
+    if (a && wellknown::is_loopback_form(*a)) ips.push_back(wellknown::routed_form(*a));
   }
   return ips;
 }

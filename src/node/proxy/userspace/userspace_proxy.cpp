@@ -242,8 +242,9 @@ Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> add
                                                          std::set<IpAddress> other_nodes) {
   auto found = co_await env.blocking->run(&netlink::local_addresses);
   if (found) own = std::move(*found);
-  std::erase_if(addresses,
-                [&](const IpAddress& a) { return own.contains(a) || other_nodes.contains(a); });
+  std::erase_if(addresses, [&](const IpAddress& a) {
+    return a.loopback() || own.contains(a) || other_nodes.contains(a);
+  });
   auto work = [kernel_state = kernel_state, addresses = std::move(addresses)] {
     Result<void> done = ensure_namespace(*kernel_state);
     if (done) done = kernel_state->netns->set_addresses(addresses);
@@ -274,7 +275,7 @@ Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_node
   State& s = *state_;
   co_await s.sync_service_addresses(std::move(wanted.addresses), other_nodes);
   const auto on_host = [&s](const FrontendKey& key) {
-    return !key.address || s.own.contains(*key.address);
+    return !key.address || key.address->loopback() || s.own.contains(*key.address);
   };
   std::vector<FrontendKey> obsolete;
   for (const auto& [key, listener] : s.listeners) {

@@ -34,17 +34,12 @@ std::string addresses(const Document<corev1::LoadBalancerStatus>& status) {
 TEST_CASE("load balancers have the addresses of nodes") {
   const std::vector<Ptr<corev1::Node>> nodes = {
       node("a", "192.0.2.1"),
-      node("b", "192.0.2.2", "True", "{skiff.io/forwarded-from: 203.0.113.1}"),  // not a server
+      node("b", "192.0.2.2"),
       node("c", "192.0.2.3", "Unknown"),
       node("d", "192.0.2.4", "True",
            "{node.kubernetes.io/exclude-from-external-load-balancers: ''}"),
   };
-  CHECK(forwarding_host(nodes).empty());
-  const std::vector server{
-      node("s", "192.0.2.5", "True",
-           "{skiff.io/forwarded-from: 127.0.0.1, node-role.kubernetes.io/control-plane: ''}")};
   const auto all = service("{spec: {type: LoadBalancer, ipFamilies: [IPv4]}}");
-  CHECK(addresses(balancer_status(*all, nodes, {}, forwarding_host(server))) == "127.0.0.1 ");
   CHECK(addresses(balancer_status(*all, nodes, {})) == "192.0.2.1 192.0.2.2 ");
   CHECK(balancer_status(*all, nodes, {})->ingress()[0].ip_mode().str() == "VIP");
   const auto local =

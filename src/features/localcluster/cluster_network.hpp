@@ -1,0 +1,56 @@
+// The addresses of one local cluster (skiff/api/wellknown/local_addresses.hpp). No two running
+// clusters of a host have the same ones, whoever owns them. Like its ports, a cluster keeps them
+// while it is stopped.
+//
+//   10.41.2N.0/24     the machines' bridge: machine M has the Mth address, the namespace init .254
+//   10.41.2N+1.0/24   load balancers, and at its end the link to the host (host_link.hpp)
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+// In the cluster's directory, with its N.
+inline constexpr const char* kNetworkRecordFile = "ports.network";
+// Followed by N, the name of the host's link to a cluster.
+inline constexpr std::string_view kHostLinkPrefix = "skiff-up-";
+
+// Whether the host has a route to the cluster, or uses the loopback form of its addresses.
+enum class HostAccess : std::uint8_t { routed, loopback };
+
+struct ClusterNetwork {
+  // 0 would contain kHostAddress, and the nodes of all clusters of skiff 0.1.
+  static constexpr int kFirst = 1, kLast = 127;
+  static constexpr int kMaxBalancers = 250;
+
+  int number = kFirst;
+
+  Prefix range() const;
+  Prefix machines() const { return {range().address, 24}; }
+  IpAddress machine(int n) const { return address(n); }
+  IpAddress bridge() const { return address(254); }
+  IpAddress balancer(int n) const { return address(256 + n); }
+  Prefix host_end_of_link() const { return {address(256 + 253), 30}; }
+  Prefix inner_end_of_link() const { return {address(256 + 254), 30}; }
+
+ private:
+  IpAddress address(int offset) const;
+};
+
+// Chooses the addresses of `cluster`, which stay its own while the result is open. `directories`
+// contain the other clusters. Blocks. Call it once, before the first fork.
+Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
+                               const std::vector<std::string>& directories);
+
+// What claim_network() has chosen. A supervisor and the processes that it forks serve one cluster.
+const ClusterNetwork& cluster_network();
+
+// The destinations of the host's routes, other than default routes and those to local clusters.
+std::vector<Prefix> host_routes();
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,16 @@
+// Lets the pods of a rootless local cluster use the loopback addresses that its API shows
+// (skiff/api/wellknown/local_addresses.hpp), whichever network attaches them.
+#pragma once
+
+#include <memory>
+
+#include "skiff/lib/base/env.hpp"
+#include "skiff/node/network/pod_network.hpp"
+
+namespace skiff::agent {
+
+// `address` is any of those addresses. `network` outlives the result.
+std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network,
+                                                           const IpAddress& address);
+
+}  // namespace skiff::agent
