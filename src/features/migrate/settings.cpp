@@ -6,7 +6,7 @@
 #include "k3s_directory.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/k3s_flags.hpp"
-#include "skiff/program/server/options.hpp"
+#include "skiff/program/server/upstream_flags.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -28,21 +28,11 @@ constexpr std::string_view kWithoutEffect =
     "config data-dir disable-cloud-controller node-name prefer-bundled-bin secrets-encryption "
     "secrets-encryption-provider with-node-id";
 
-// skiff has these flags of kube-apiserver and kube-proxy, with the same meaning. Others, such as
-// --bind-address, share only the name.
 bool translate_component_flag(std::string_view argument, Settings& out) {
-  constexpr std::string_view kPrefixes[] = {
-      "admission-control-", "audit-",          "authentication-",           "authorization-",
-      "conntrack-",         "oidc-",           "disable-admission-plugins", "nodeport-addresses",
-      "service-node-port-", "token-auth-file", "enable-admission-plugins"};
   std::string_view value =
       argument.substr(std::min(argument.find_first_not_of('-'), std::size_t{2}));
   const std::string name(next_token(value, '='));
-  const std::string flags[] = {"--help", "--" + name + "=" + std::string(value)};
-  if (std::ranges::none_of(kPrefixes, [&](auto prefix) { return name.starts_with(prefix); }) ||
-      !server::parse_server_options(flags)) {
-    return false;
-  }
+  if (!server::check_upstream_flag(name, value)) return false;
   out.values[name] = value;
   return true;
 }
