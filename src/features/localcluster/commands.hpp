@@ -1,6 +1,7 @@
 // The entry points of the feature's commands.
 #pragma once
 
+#include "skiff/features/localcluster/cluster_description.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::localcluster {
@@ -12,7 +13,6 @@ Result<int> pause_main(cmdutil::CommandLine& line);
 Result<int> resume_main(cmdutil::CommandLine& line);
 Result<int> stop_main(cmdutil::CommandLine& line);
 Result<int> start_main(cmdutil::CommandLine& line);
-Result<int> down_main(cmdutil::CommandLine& line);
 Result<int> save_main(cmdutil::CommandLine& line);
 Result<int> reset_main(cmdutil::CommandLine& line);
 Result<int> clone_main(cmdutil::CommandLine& line);

@@ -37,7 +37,9 @@ class LocalClusterFeature final : public Feature {
          "run a program that reaches a local cluster's Services by name"},
         {"skiff-entrypoint", entrypoint_main, Command::Section::hidden, "",
          Command::Invocation::executable_name},
-        {"keep", supervisor_main}};
+        // The executable may have a name that selects another command.
+        {"keep", supervisor_main, Command::Section::hidden, "",
+         Command::Invocation::helper_process}};
   }
 };
 

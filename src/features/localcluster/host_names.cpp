@@ -105,9 +105,10 @@ std::string HostNames::translate(std::string response) {
                               *IpAddress::parse(kHostAddress));
 }
 
-Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster) {
+Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster,
+                                     const cmdutil::LocalClusterSettings& settings) {
   std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
-  const std::vector<std::string> domains = host_search_domains();
+  const auto domains = settings.conventions.search_domains.value_or(host_search_domains());
   if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
   const std::string path = cluster.file(kNodeResolvConf);
   if (const auto present = files::read(path); present && *present == text) return {};
@@ -127,7 +128,7 @@ std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& s
   const std::string name = lower(buffer);
   const bool valid = name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") == name.npos;
   // A node could not have a name that the API server's certificate has.
-  if (valid && !name.empty() && cmdutil::node_number(name) == 0) out.push_back(name);
+  if (valid && !name.empty() && settings.number_of_node(name) == 0) out.push_back(name);
   return out;
 }
 

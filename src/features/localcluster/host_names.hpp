@@ -34,7 +34,8 @@ std::vector<std::string> host_search_domains();
 // The file in the cluster's directory to which each node's /etc/resolv.conf links.
 inline constexpr const char* kNodeResolvConf = "resolv.conf";
 // Writes that file if the host's search domains have changed.
-Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster);
+Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster,
+                                     const cmdutil::LocalClusterSettings& settings);
 
 // The names and addresses under which the host and other clusters reach the API server.
 std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& settings);

@@ -87,6 +87,9 @@ std::set<ClusterPort> HostPorts::read_reserved() const {
       if (!settings) continue;
       for (const auto& [key, port] : read_port_records(cluster)) out.insert(port);
       for (const auto& port : settings->publish) out.insert({port.host, port.udp});
+      for (const cmdutil::NodeSettings& node : settings->node_settings) {
+        for (const auto& port : node.ports) out.insert({port.host, port.udp});
+      }
       if (std::filesystem::equivalent(entry.path(), cluster_.directory(), ec)) continue;
       for (const std::int64_t port : {settings->port, settings->registry_port}) {
         out.insert({static_cast<std::uint16_t>(port), false});

@@ -16,6 +16,7 @@
 #include <string>
 
 #include "host_names.hpp"
+#include "mount_points.hpp"
 #include "node_config.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
@@ -97,6 +98,7 @@ Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_ro
   mount.source.insert(0, host_root);
   std::error_code ec;
   const fs::path target = mount.target;
+  SKIFF_CHECK(allow_mount_point(target));
   if (fs::is_directory(mount.source, ec)) {
     fs::create_directories(target, ec);
   } else if (!cmdutil::path_exists(target)) {
@@ -153,7 +155,7 @@ Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster&
     share(home, settings.share_home == cmdutil::HomeSharing::read_only);
   }
   std::vector<cmdutil::NodeMount> requested;
-  for (cmdutil::NodeMount mount : settings.mounts) {
+  for (cmdutil::NodeMount mount : mounts_of_node(settings, cmdutil::node_number(node))) {
     const std::string text = mount.to_string();
     mount.source = existing_source(mount.source);
     if (mount.source.empty()) return bad_request("--mounts " + text + ": the source is missing");
@@ -167,11 +169,13 @@ Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster&
     out.insert(out.end(), partial.begin(), partial.end());
     share(cluster.file(node), false);  // stays writable when its parent does not
   }
+  move_into_kubelet_directory(out, cluster.file(node));
   return out;
 }
 
 // The contents of the node's /etc, by path.
 std::map<std::string, std::string> plan_etc(const cmdutil::LocalCluster& cluster,
+                                            const cmdutil::LocalClusterSettings& settings,
                                             const std::string& node) {
   std::map<std::string, std::string> out;
   for (const char* path : kCopiedFiles) {
@@ -182,7 +186,9 @@ std::map<std::string, std::string> plan_etc(const cmdutil::LocalCluster& cluster
                       kHostName + "\n" + kHostLoopbackAddress + " " + kHostLoopbackName + "\n" +
                       machine_address(static_cast<int>(cmdutil::node_number(node))) + " " + node +
                       "\n";
-  out["/etc/hostname"] = node + "\n";
+  for (int n = 1; n <= std::ssize(settings.node_settings); ++n)
+    out["/etc/hosts"] += machine_address(n) + " " + settings.name_of_node(n) + "\n";
+  out["/etc/hostname"] = settings.name_of_node(cmdutil::node_number(node)) + "\n";
   out["/etc/machine-id"] = pki::sha256_hex(cluster.file(node)).substr(0, 32) + "\n";
   return out;
 }
@@ -217,26 +223,27 @@ Result<void> detach_host_root(const cmdutil::LocalCluster& cluster) {
   return errno_error(errno, "failed to unmount the host's file system");
 }
 
-// The manifests of CSI drivers and device plugins name this path. The user's mounts take
-// precedence.
+// The manifests of CSI drivers and device plugins name this path. A mount of the user at this very
+// path takes precedence.
 Result<void> link_kubelet_root(const fs::path& root,
                                const std::vector<cmdutil::NodeMount>& mounts) {
-  const std::string link = "/var/lib/kubelet";
+  const std::string link = kKubeletLink;
   std::error_code ec;
   if (fs::is_symlink(link, ec)) fs::remove(link, ec);
-  const auto is_below = [&](const auto& m) { return (m.target + "/").starts_with(link + "/"); };
-  if (cmdutil::path_exists(link) || std::ranges::any_of(mounts, is_below)) return {};
+  const auto is_at_link = [&](const auto& m) { return cmdutil::normal_path(m.target) == link; };
+  if (cmdutil::path_exists(link) || std::ranges::any_of(mounts, is_at_link)) return {};
   fs::create_directory_symlink(root.lexically_relative("/var/lib"), link, ec);
   return ec ? errno_error(ec.value(), "failed to create " + link) : Result<void>();
 }
 
 // Makes the directory of `node` the root of the caller's mount namespace, which must be its own.
-Result<void> enter_node_root(const cmdutil::LocalCluster& cluster, const std::string& node) {
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+Result<void> enter_node_root(const cmdutil::LocalCluster& cluster,
+                             const cmdutil::LocalClusterSettings& settings,
+                             const std::string& node) {
   SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, node));
   const bool keeps_host = settings.share_home == cmdutil::HomeSharing::read_write;
   const std::string host_root = keeps_host ? cmdutil::kHostRoot : kTemporaryHostRoot;
-  const auto etc = plan_etc(cluster, node);
+  const auto etc = plan_etc(cluster, settings, node);
   SKIFF_CHECK(change_root(cluster.file(node) + "/root", host_root));
   for (const auto& [path, text] : etc) {
     if (!(std::ofstream(path) << text << std::flush))
@@ -306,9 +313,10 @@ Result<void> set_up(const MachineStart& start) {
   const cmdutil::LocalCluster cluster = cmdutil::LocalCluster::at(start.directory);
   SKIFF_CHECK(redirect_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
-  SKIFF_CHECK(enter_node_root(cluster, start.name));
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_CHECK(enter_node_root(cluster, settings, start.name));
   SKIFF_CHECK(block_host_loopback());
-  if (int r = sys::real_system().set_hostname(start.name); r < 0) {
+  if (int r = sys::real_system().set_hostname(settings.name_of_node(start.number)); r < 0) {
     return errno_error(-r, "failed to set the host name");
   }
   return configure_network(start);

@@ -52,9 +52,10 @@ Result<void> set_stopped(const cmdutil::LocalCluster& cluster, const std::string
 }
 
 Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string node, bool force) {
-  if (cmdutil::node_number(node) == 1) {
-    co_return bad_request("node-1 runs the control plane; stop the whole cluster with skiff stop " +
-                          cluster.name());
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  if (settings.number_of_node(node) == 1) {
+    co_return bad_request(
+        node + " runs the control plane; stop the whole cluster with skiff stop " + cluster.name());
   }
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   if (const Result<pid_t> machine = find_machine(cluster, node)) {
@@ -80,7 +81,8 @@ Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::strin
   NodeWaiter waiter(env, cluster);
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));
   if (wait == Duration::zero()) co_return Result<void>();
-  const std::int64_t number = cmdutil::node_number(node);
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  const std::int64_t number = settings.number_of_node(node);
   const auto ready = co_await waiter.wait(number, number, NodeStage::ready, wait.value_or(usual));
   if (!ready) co_return unavailable(ready.error().message + "\nLog: " + cluster.file("log"));
   print_out("{} is ready.\n", node);
@@ -182,11 +184,12 @@ Result<int> node_main(cmdutil::CommandLine& line) {
   if (!command.empty() && verb != "shell") return line.usage_error();
   SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
-  const std::string& node = words[1];
-  if (cmdutil::node_number(node) < 1 || cmdutil::node_number(node) > settings.nodes) {
-    return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + node +
-                       "\"; its last node is " + cmdutil::node_name(settings.nodes));
+  const std::int64_t number = settings.number_of_node(words[1]);
+  if (number < 1 || number > settings.nodes) {
+    return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + words[1] +
+                       "\"; its last node is " + settings.name_of_node(settings.nodes));
   }
+  const std::string node = settings.name_of_node(number);
   if (verb == "shell") return run_node_shell(cluster, node, std::move(command));
   return cmdutil::run_task([&](Env env) {
     return verb == "stop" ? stop_node(env, cluster, node, force)

@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "host_names.hpp"
+#include "node_settings.hpp"
 #include "registry_logins.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
@@ -51,15 +52,17 @@ std::string absolute_path(const std::string& path) {
   return std::filesystem::absolute(path, ec).lexically_normal();
 }
 
-// The user's KubeletConfiguration at `path`, if any, with the defaults of a local cluster. Its disk
-// is the user's, where a few percent are many gigabytes, and evicting pods would free little.
-Result<api::Value> kubelet_configuration(const std::string& path) {
+// The user's KubeletConfiguration at `path`, if any, with the node's `own` fields and the defaults
+// of a local cluster. Its disk is the user's, where a few percent are many gigabytes, and evicting
+// pods would free little.
+Result<api::Value> kubelet_configuration(const std::string& path, const api::Value& own) {
   api::Value out;
   if (!path.empty()) {
     SKIFF_TRY(auto given, annotate(cmdutil::read_yaml_file(path), "--kubelet-config"));
     if (!given.is_object()) return bad_request("--kubelet-config " + path + ": expected a mapping");
     out = std::move(given);
   }
+  for (const auto& [name, value] : own.members()) out.set(name, value);
   const auto config = api::edit<api::kubeletconfigv1::KubeletConfiguration>(out);
   if (path.empty()) config.set_kind("KubeletConfiguration");
   if (!config.view().eviction_hard().is_set()) {
@@ -121,32 +124,34 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   SKIFF_TRY(const auto flags, server::list_server_flags(settings.server_flags));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
+  const bool is_agent = number > settings.servers();
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
-    if (number != 1 && (!agent::is_agent_flag(flag.name) || flag.name.starts_with("token")))
-      continue;
+    if (is_agent && (!agent::is_agent_flag(flag.name) || flag.name.starts_with("token"))) continue;
     std::string value = convert_paths(flag, cmdutil::path_on_node);
-    if (number != 1 && flag.name == "disable") {
+    if (is_agent && flag.name == "disable") {
       std::vector<std::string> components = options.node.disable;  // with aliases resolved
       std::erase_if(components, [](const std::string& c) { return !agent::is_agent_component(c); });
       value = join(components, ",");
     }
     config.set(flag.name, value);
   }
+  SKIFF_CHECK(add_node_settings(config, cluster, settings, number));
   auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
   labels.push_back(std::string(wellknown::kLocalCluster) + "=" + cluster.name());
   labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   labels.push_back(fmt::format("{}={}", wellknown::kRootless, ::geteuid() != 0));
   config.set("node-label", join(labels, ","));
-  if (number == 1) {
+  if (!is_agent) {
     std::vector<std::string> names = api_server_names(settings);
     names.insert(names.end(), options.certificates.tls_san.begin(),
                  options.certificates.tls_san.end());
     config.set("tls-san", join(names, ","));
   }
   const std::string directory = cluster.file(cmdutil::node_name(number));
-  SKIFF_TRY(api::Value kubelet, kubelet_configuration(options.worker.kubelet_config));
+  SKIFF_TRY(api::Value kubelet,
+            kubelet_configuration(options.worker.kubelet_config, settings.of_node(number).kubelet));
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
     kubelet.member("skiff.io/capacity").set(resource, amount.to_string());
   }
@@ -202,7 +207,7 @@ Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil:
   for (const auto& [node, labels] : changes) {
     api::Document<api::corev1::Node> patch;
     patch.edit().metadata().set_labels(api::MapView<std::string>(labels));
-    const client::Ref ref = client::resources::kNodes.at("", cmdutil::node_name(node));
+    const client::Ref ref = client::resources::kNodes.at("", after.name_of_node(node));
     const auto patched = co_await client->patch(ref, api::PatchType::merge, patch.json());
     if (!patched) co_return annotate(patched.error(), "--labels");
   }
@@ -215,7 +220,7 @@ Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpCl
     Result<cmdutil::LocalClusterSettings> settings = cluster.settings();
     if (!settings) continue;
     std::erase_if(settings->labels,
-                  [&](const auto& label) { return cmdutil::node_name(label.node) != node; });
+                  [&](const auto& label) { return settings->name_of_node(label.node) != node; });
     const Result<void> applied = co_await apply_labels(client, {}, std::move(*settings));
     if (applied || applied.error().code == Code::not_found) co_return;
     log::warn("up", "failed to label a node", {{"node", node}, {"error", applied.error()}});

@@ -83,8 +83,9 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
 Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeStage stage,
                                     Duration limit) {
   constexpr Duration kPollInterval = 10ms, kCheckTimeout = 10s;
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
   while (first <= last) {
-    const std::string node = cmdutil::node_name(first);
+    const std::string node = settings.name_of_node(first);
     const Result<void> reached =
         co_await with_timeout(*env_.clock, kCheckTimeout, "the API server", check(node, stage));
     if (reached) {
@@ -92,7 +93,7 @@ Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeS
       continue;
     }
     const bool ended = cluster_.supervisor() == 0;
-    const StartLog logged(cluster_.file("log"), log_offset_, node);
+    const StartLog logged(cluster_.file("log"), log_offset_, cmdutil::node_name(first));
     if (ended || logged.node_exited) {
       co_return unavailable(
           fmt::format("{} failed to start: {}", ended ? "the cluster" : node, logged.cause()));

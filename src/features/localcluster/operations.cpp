@@ -139,7 +139,9 @@ Result<void> remove_cluster(const cmdutil::LocalCluster& cluster) {
 
 // Finds the node's process by its --node-name argument. Its parent is the node's init process.
 Result<pid_t> find_machine(const cmdutil::LocalCluster& cluster, const std::string& node) {
-  const std::string wanted = std::string("--node-name") + '\0' + node + '\0';
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  const std::string name = settings.name_of_node(settings.number_of_node(node));
+  const std::string wanted = std::string("--node-name") + '\0' + name + '\0';
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return unavailable("the cluster \"" + cluster.name() + "\" is stopped");
   for (const pid_t pid : cmdutil::process_tree(supervisor)) {

@@ -38,6 +38,7 @@ struct PortForwarder::Listener {
     if (ipv6) ipv6->close();
   }
   void set_target(const PortTarget& next) {
+    if (target.kind == PortTarget::Kind::mapping) return;
     if (target != next) close_flows();
     target = next;
     if (ipv6) ipv6->set_target(next);
@@ -95,6 +96,8 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
     if (!sockets) return annotate(sockets.error(), "--publish " + published.to_string());
     forward(port, std::move(*sockets), target);
   }
+  settings_ = settings;
+  for (int node = 1; node <= settings.nodes; ++node) SKIFF_CHECK(open_mappings(node));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   const std::string ingress_ports = server::server_flag_value(options, "ingress-ports");
   ingress_enabled_ = !ingress_ports.empty() && !options.node.disabled("ingress");
@@ -130,6 +133,23 @@ void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTar
   listeners_.emplace(port, listener);
 }
 
+Result<void> PortForwarder::open_mappings(int node) {
+  for (const cmdutil::PortMapping& mapping : settings_.of_node(node).ports) {
+    const ClusterPort port{mapping.port, mapping.udp};
+    const PortTarget target{PortTarget::Kind::mapping,
+                            fmt::format("{}:{}", settings_.name_of_node(node), port.number),
+                            machine_address(node), port.number};
+    SKIFF_TRY(HostSockets sockets, mapping.host == 0
+                                       ? host_ports_.open(mapping.address, port, target.name)
+                                       : open_host_port(mapping.address, {mapping.host, port.udp}));
+    add_target(owners_[""].plan, port, target);
+    forward(port, std::move(sockets), target);
+    Listener& added = *std::prev(listeners_.upper_bound(port))->second;
+    added.address = fmt::format("{}:{}", mapping.address, added.host_port);
+  }
+  return {};
+}
+
 std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
   auto found = std::ranges::find_if(listeners_, [&](const auto& entry) {
     return !entry.first.udp && entry.second->host_port == number;
@@ -143,7 +163,7 @@ std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) 
   return at;
 }
 
-void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
+void PortForwarder::watch(client::Client& client, const cmdutil::LocalClusterSettings& settings) {
   if (informers_.empty()) {
     tasks_.spawn("node annotation", annotate_node(&client));
     events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");
@@ -154,8 +174,8 @@ void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
     if (ingress_enabled_) add_informer(client, gateways, "", ports_of_gateway);
   }
   // One watch per node leaves out the pods of simulated nodes, which can be very many.
-  while (watched_nodes_ < nodes) {
-    const std::string selector = "spec.nodeName=" + cmdutil::node_name(++watched_nodes_);
+  while (watched_nodes_ < settings.nodes) {
+    const std::string selector = "spec.nodeName=" + settings.name_of_node(++watched_nodes_);
     add_informer(client, client::resources::kPods, selector, ports_of_pod);
   }
 }
@@ -193,7 +213,7 @@ void PortForwarder::reconcile() {
   });
   for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
-    if (listeners_.contains(port)) continue;
+    if (listeners_.contains(port) || settings_.conventions.only_mapped_ports) continue;
     if (auto sockets = host_ports_.open(address_, port, fmt::to_string(port.number))) {
       forward(port, std::move(*sockets), target);
     } else {
@@ -210,7 +230,7 @@ void PortForwarder::reconcile() {
 
 void PortForwarder::record_events() {
   for (auto& [uid, owner] : owners_) {
-    if (!owner.object) continue;
+    if (!owner.object || settings_.conventions.only_mapped_ports) continue;
     auto earlier = std::exchange(owner.announced, {});
     for (const auto& [port, target] : owner.plan) {
       const std::string name = fmt::format("Port {}{}", port.number, port.udp ? "/UDP" : "/TCP");
@@ -263,7 +283,7 @@ void PortForwarder::annotate_again() {
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {
-  const client::Ref node = client::resources::kNodes.at("", cmdutil::node_name(1));
+  const client::Ref node = client::resources::kNodes.at("", settings_.name_of_node(1));
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   for (Backoff backoff(20ms, 2s); !stopping_;) {

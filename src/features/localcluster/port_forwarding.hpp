@@ -33,7 +33,7 @@ class PortForwarder {
                      std::string service_proxy_address);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
-  void watch(client::Client& client, std::int64_t nodes);
+  void watch(client::Client& client, const cmdutil::LocalClusterSettings& settings);
   // For a Node that was deleted and created again.
   void annotate_again();
   // Where a TCP port is forwarded from, by its number on the host, or else in the cluster.
@@ -52,6 +52,7 @@ class PortForwarder {
   using ListenerPtr = std::shared_ptr<Listener>;
 
   void forward(ClusterPort port, HostSockets sockets, const PortTarget& target);
+  Result<void> open_mappings(int node);
   void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
@@ -72,6 +73,7 @@ class PortForwarder {
   std::string address_;
   std::string file_;
   std::string service_proxy_address_;
+  cmdutil::LocalClusterSettings settings_;  // those of start()
   bool stopping_ = false;
   bool ingress_enabled_ = false;
   std::int64_t watched_nodes_ = 0;

@@ -17,8 +17,9 @@ struct ClusterPort {
 };
 
 struct PortTarget {
-  // If several claim a port, the first of these wins, as on a node.
-  enum class Kind : std::uint8_t { api, service, ready_pod, pod, ingress, gateway, node };
+  // If several claim a port, the first of these wins, as on a node. The host port of a
+  // cmdutil::PortMapping keeps its target in any case.
+  enum class Kind : std::uint8_t { api, service, ready_pod, pod, ingress, gateway, node, mapping };
   Kind kind = Kind::node;
   std::string name;     // for `skiff ls`
   std::string address;  // IPv4, in the cluster

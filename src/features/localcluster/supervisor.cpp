@@ -14,6 +14,7 @@
 
 #include "egress.hpp"
 #include "node_config.hpp"
+#include "node_settings.hpp"
 #include "operations.hpp"
 #include "owner_ports.hpp"
 #include "port_forwarding.hpp"
@@ -78,6 +79,9 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
     if (env.clock->now() < due) continue;
     std::vector<std::string> nodes(running->begin(), running->end());
     std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+    if (const auto settings = cluster.settings()) {
+      for (std::string& node : nodes) node = settings->name_of_node(cmdutil::node_number(node));
+    }
     const Result<commands::PruneResult> pruned =
         co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
     due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();
@@ -185,9 +189,9 @@ class Supervisor {
     egress_->alias_registry(settings_.original_registry_ports);
     egress_->start();
     SKIFF_CO_CHECK(start_forwarding());
-    SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
+    SKIFF_CO_CHECK(update_node_resolv_conf(cluster_, settings_));
     tasks_.spawn("search domains", follow_search_domains());
-    SKIFF_CO_CHECK(start_machine(1, {"--https-port", fmt::to_string(settings_.port)}));
+    SKIFF_CO_CHECK(start_servers(1));
     tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", daemon::trim_memory(&clock_));
@@ -223,7 +227,7 @@ class Supervisor {
   Task<void> follow_search_domains() {
     for (;;) {
       co_await clock_.sleep_for(3s);
-      const Result<void> updated = update_node_resolv_conf(cluster_);
+      const Result<void> updated = update_node_resolv_conf(cluster_, settings_);
       if (!updated)
         log::warn("up", "failed to update search domains", {{"error", updated.error()}});
     }
@@ -253,20 +257,33 @@ class Supervisor {
     std::vector<std::string> fields = {fmt::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
-    fields.insert(fields.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
-                                 cluster_.file(name), "--node-name", name, "--config", config});
+    fields.insert(fields.end(), {program_, number <= settings_.servers() ? "server" : "agent",
+                                 "--data-dir", cluster_.file(name), "--node-name",
+                                 settings_.name_of_node(number), "--config", config});
     fields.insert(fields.end(), flags.begin(), flags.end());
     SKIFF_CHECK(init_client_.start_machine(fields));
     running_.insert(name);
     return {};
   }
 
+  // All at once, because none is ready without a quorum.
+  Result<void> start_servers(int first) {
+    for (int n = first; n <= settings_.servers() && !shutting_down_; ++n) {
+      if (running_.contains(cmdutil::node_name(n))) continue;
+      if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
+      SKIFF_TRY(const auto arguments, server_arguments(cluster_, settings_, n, random_));
+      SKIFF_CHECK(start_machine(n, arguments));
+    }
+    return {};
+  }
+
   // Starts the configured agents that are not running.
   Task<Result<void>> start_agents() {
+    SKIFF_CO_CHECK(start_servers(2));
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
       if (running_.contains(cmdutil::node_name(n))) continue;
-      if (std::ranges::count(settings_.stopped_nodes, cmdutil::node_name(n)) != 0) continue;
+      if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
         // Every local user can read a command line.
@@ -309,7 +326,7 @@ class Supervisor {
     watch_nodes();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
     for (;;) {
-      ports_->watch(*client_, settings_.nodes);
+      ports_->watch(*client_, settings_);
       for (const std::string& name : running_) {
         if (cmdutil::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
       }
@@ -365,6 +382,7 @@ class Supervisor {
       if (const auto reloaded = cluster_.settings(); number == SIGHUP && reloaded) {
         settings_.nodes = reloaded->nodes;
         settings_.node_sizes = reloaded->node_sizes;
+        settings_.node_settings = reloaded->node_settings;
         settings_.stopped_nodes = reloaded->stopped_nodes;
         egress_->allow_host_ports(reloaded->allow_host_ports);
         settings_changed_ = true;

@@ -13,12 +13,14 @@
 #include "host_names.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
+#include "node_settings.hpp"
 #include "operations.hpp"
 #include "registry_logins.hpp"
 #include "service_proxy.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
@@ -100,28 +102,30 @@ Task<Result<void>> apply_settings(Env env, cmdutil::LocalCluster cluster,
   co_return Result<void>();
 }
 
-// The name of a node above `nodes` that holds data of the volume, or "".
-std::string removed_node_with_data(const cmdutil::LocalCluster& cluster, std::int64_t nodes,
+// The name of a node above `after.nodes` that holds data of the volume, or "".
+std::string removed_node_with_data(const cmdutil::LocalCluster& cluster,
+                                   const cmdutil::LocalClusterSettings& after,
                                    api::corev1::PersistentVolume object) {
+  const std::int64_t nodes = after.nodes;
   const auto& owner = object.labels()[wellknown::local_path::kNode];
-  if (cmdutil::node_number(owner) > nodes) return owner;
+  if (after.number_of_node(owner) > nodes) return owner;
   const auto spec = object.spec();
   const auto terms = spec.node_affinity().required().node_selector_terms();
   const auto& named = terms[0].match_expressions()[0].values()[0];
-  if (cmdutil::node_number(named) > nodes) return named;
+  if (after.number_of_node(named) > nodes) return named;
   // Other volumes are wherever their pods have run.
   const auto& path = wellknown::volume_path(spec);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
     const bool empty = fs::is_empty(cluster.file(cmdutil::node_name(number)) + "/root/" + path, ec);
-    if (!empty && ec != std::errc::no_such_file_or_directory) return cmdutil::node_name(number);
+    if (!empty && ec != std::errc::no_such_file_or_directory) return after.name_of_node(number);
   }
   return "";
 }
 
-// Fails if a node above `nodes` holds the data of a volume that is still claimed or retained.
+// Fails if a node above `after.nodes` holds the data of a volume that is still claimed or retained.
 Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalCluster cluster,
-                                 std::int64_t nodes) {
+                                 cmdutil::LocalClusterSettings after) {
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, {}));
   const auto refuse = [](const std::string& node, const std::string& reason) {
     return Error{Code::conflict, "failed to remove " + node + ": it holds " + reason};
@@ -130,7 +134,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalClust
   for (const client::ObjectPtr& object : list.items) {
     names.insert(object->name());
     const api::corev1::PersistentVolume volume(object->root());
-    const std::string node = removed_node_with_data(cluster, nodes, volume);
+    const std::string node = removed_node_with_data(cluster, after, volume);
     if (node.empty()) continue;
     const auto claim = volume.spec().claim_ref();
     if (volume.status().phase() == "Bound") {
@@ -141,14 +145,14 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalClust
       co_return refuse(node, "the retained volume " + object->name() + "; delete it first");
     }
   }
-  for (std::int64_t number = nodes + 1; number <= kMaxMachines; ++number) {
+  for (std::int64_t number = after.nodes + 1; number <= kMaxMachines; ++number) {
     std::error_code ec;
     const std::string storage = cluster.file(cmdutil::node_name(number) + "/storage");
     for (const auto& entry : fs::directory_iterator(storage, ec)) {
       const std::string name = entry.path().filename();
       if (name.starts_with('.') || names.contains(name)) continue;
       co_return refuse(
-          cmdutil::node_name(number),
+          after.name_of_node(number),
           "data without a PersistentVolume; move or delete " + entry.path().string() + " first");
     }
   }
@@ -158,7 +162,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalClust
 // Deletes what is left of a node that the supervisor no longer runs. The directory goes last, so
 // that an interrupted removal is repeated.
 Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
-                               std::string name) {
+                               std::string name, std::string directory) {
   constexpr int kTries = 1000;
   for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
   const auto deleted = co_await client->remove(client::resources::kNodes.at("", name));
@@ -171,7 +175,7 @@ Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::H
     immediately.uid = pod->uid();
     (void)co_await client->remove(client::resources::kPods.at(pod->key()), immediately);
   }
-  co_return remove_cluster_files(cluster.file(name));
+  co_return remove_cluster_files(cluster.file(directory));
 }
 
 // Tells tools such as Tilt where to push images (KEP-1755).
@@ -189,15 +193,23 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 }
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
-Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
-  SKIFF_CO_TRY(const auto options, server::parse_server_options(flags));
+Task<Result<void>> add_standard_class(client::HttpClient* client,
+                                      cmdutil::LocalClusterSettings settings) {
+  SKIFF_CO_TRY(const auto options, server::parse_server_options(settings.server_flags));
   if (options.node.disabled("local-storage")) co_return Result<void>();
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
-  metadata.set_name("standard").clear_annotations();  // local-path remains the default
-  const auto created = co_await client->create(
-      client::Ref{"storage.k8s.io", "v1", "storageclasses"}, std::move(storage_class));
-  co_return ignore_error(Code::already_exists, created);
+  metadata.set_name("standard");
+  if (!settings.conventions.standard_is_default) metadata.clear_annotations();
+  const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  const auto created = co_await client->create(classes, std::move(storage_class));
+  if (!created || !settings.conventions.standard_is_default)
+    co_return ignore_error(Code::already_exists, created);
+  api::Document<api::storagev1::StorageClass> patch;
+  patch.edit().metadata().annotations().set(api::kDefaultStorageClassAnnotations[0], "false");
+  co_return ignore_error(
+      Code::not_found,
+      co_await client->patch(classes.at("", "local-path"), api::PatchType::merge, patch.json()));
 }
 
 // The cluster runs with its new settings, and is kept.
@@ -238,7 +250,7 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
   after.port = running.port;
   after.registry_port = running.registry_port;
   if (after.nodes < first.nodes) {
-    SKIFF_CO_CHECK(co_await check_volumes(client, cluster, after.nodes));
+    SKIFF_CO_CHECK(co_await check_volumes(client, cluster, after));
   }
   SKIFF_CO_CHECK(co_await apply_labels(client, before.labels, after));
   if (after.nodes < first.nodes || after.labels != first.labels) {
@@ -247,9 +259,9 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
     const std::string name = cmdutil::node_name(number);
     if (!cmdutil::path_exists(cluster.file(name))) continue;
-    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, name));
+    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, after.name_of_node(number), name));
   }
-  SKIFF_CO_CHECK(co_await add_standard_class(client, after.server_flags));
+  SKIFF_CO_CHECK(co_await add_standard_class(client, after));
   SKIFF_CO_CHECK(co_await publish_registry(client, after.registry_port));
   if (!ready) co_return make_error(Code::timeout, kNodeNotReady, ready.error().message);
   co_return Result<void>();
@@ -385,6 +397,8 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
     held = &lock.emplace(std::move(acquired));
   }
   const bool is_new = requested.create && !cluster.exists();
+  if (requested.must_be_new && !is_new)
+    co_return Error{Code::already_exists, "the cluster \"" + cluster.name() + "\" already exists"};
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
   Result<cmdutil::LocalClusterSettings> wanted = settings_for(cluster, requested);
   if (!wanted && requested.is_new_copy) co_return discard_cluster(cluster, wanted.error());
@@ -395,10 +409,11 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
                       : cluster.settings());
   if (settings.nodes < before.nodes && !requested.yes) {
     const std::string last =
-        settings.nodes + 1 == before.nodes ? "" : " to " + cmdutil::node_name(before.nodes);
-    SKIFF_CO_CHECK(cmdutil::confirm_deletion(cmdutil::node_name(settings.nodes + 1) + last +
+        settings.nodes + 1 == before.nodes ? "" : " to " + before.name_of_node(before.nodes);
+    SKIFF_CO_CHECK(cmdutil::confirm_deletion(before.name_of_node(settings.nodes + 1) + last +
                                              " of the cluster \"" + cluster.name() + "\""));
   }
+  SKIFF_CO_CHECK(create_mount_sources(settings));
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
       {requested.given.contains("port"), requested.given.contains("registry-port")}, held};

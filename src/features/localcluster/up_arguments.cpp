@@ -4,15 +4,17 @@
 
 #include <filesystem>
 
+#include "cluster_formats.hpp"
 #include "host_ports.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
+#include "node_settings.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/netlink.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
@@ -61,7 +63,9 @@ Result<std::string> parse_image_source(std::string_view text) {
 void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
   cmdutil::LocalClusterSettings& v = a.values;
   f.add("file", &a.file, "FILE",
-        "YAML cluster file whose keys are name, server-flags and the names of these flags", 'f');
+        "YAML cluster file whose keys are name, server-flags and the names of these flags, or a "
+        "configuration of kind",
+        'f');
   f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default {})",
         cmdutil::Between<std::int64_t>{1, kMaxMachines}, 'n');
   f.add("labels", &v.labels, "NODE:KEY=VALUE,...", "node labels, such as node-2:zone=b");
@@ -126,12 +130,12 @@ Result<void> normalize_arguments(UpArguments& a, const cmdutil::Flags& flags,
   return {};
 }
 
-Result<Value> read_cluster_file(const std::string& path) {
-  SKIFF_TRY(const Value document, cmdutil::read_yaml_file(path));
+Result<Value> parse_cluster_file(const std::string& path, std::string_view text) {
+  SKIFF_TRY(const Value document, annotate(api::parse_yaml(text), path));
   if (!document.is_object()) return bad_request(path + ": expected a mapping");
   if (document.has("apiVersion")) {
-    return bad_request(
-        path + " is not a cluster file; for one of kind or k3d, see docs/migrating-from-kind.md");
+    return bad_request(path +
+                       " is not a cluster file; for one of k3d, see docs/migrating-from-kind.md");
   }
   const Value& name = document["name"];
   const Value& list = document["server-flags"];
@@ -142,7 +146,10 @@ Result<Value> read_cluster_file(const std::string& path) {
 }
 
 Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_name_argument) {
-  SKIFF_TRY(Value document, read_cluster_file(a.file));
+  SKIFF_TRY(const std::string text, annotate(files::read(a.file), a.file));
+  if (const auto format = format_of(text))
+    return load_foreign_file(a, *format, text, has_name_argument);
+  SKIFF_TRY(Value document, parse_cluster_file(a.file, text));
   if (!has_name_argument) a.name = document["name"].as_string_or(a.name);
   std::vector<std::string> server_args;
   for (const Value& argument : document["server-flags"].items()) {
@@ -181,6 +188,7 @@ Result<void> check_ports(const cmdutil::LocalClusterSettings& s, const UpArgumen
   Result<void> api = check_port(s.address, port);
   if (api) api = check_port("127.0.0.1", port);
   if (!api) return annotate(api.error(), "--address and --port");
+  SKIFF_CHECK(check_port_mappings(s));
   if (!requested.given.contains("registry-port")) return {};
   return annotate(check_port("127.0.0.1", s.registry_port), "--registry-port");
 }
@@ -198,6 +206,7 @@ std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
   for (std::int64_t number = 1; number <= std::min(a.nodes, b.nodes); ++number) {
     if (size_of_node(a, number) != size_of_node(b, number)) return "--node-size";
   }
+  if (node_settings_need_restart(a, b)) return "the settings of the cluster file";
   return a.server_flags != b.server_flags ? "the server flags" : "";
 }
 
@@ -219,7 +228,10 @@ Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
 }
 
 Result<std::string> name_in_cluster_file(std::string_view path) {
-  SKIFF_TRY(const Value document, read_cluster_file(std::string(path)));
+  const std::string file(path);
+  SKIFF_TRY(const std::string text, annotate(files::read(file), file));
+  if (const auto format = format_of(text)) return annotate(format->cluster_name(text), file);
+  SKIFF_TRY(const Value document, parse_cluster_file(file, text));
   return std::string(document["name"].as_string_or("default"));
 }
 
@@ -244,6 +256,7 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   if (is_set("mounts")) s.mounts = v.mounts;
   if (is_set("share-home")) s.share_home = v.share_home;
   if (is_set("logins")) s.logins = v.logins;
+  SKIFF_CHECK(update_node_settings(s, v, cluster.exists() ? before.nodes : 0));
   s.stopped_nodes.clear();
   const auto is_of_removed_node = [&](const auto& entry) { return entry.node > s.nodes; };
   std::erase_if(s.labels, is_of_removed_node);

@@ -19,6 +19,7 @@ struct UpArguments {
   std::string file;  // a cluster file describes everything: what it omits is reset
   bool yes = false;
   bool create = true;            // false: fail if the cluster does not exist
+  bool must_be_new = false;      // fail with already_exists if it does
   bool is_new_copy = false;      // it exists, but is deleted like a new one if it fails to start
   std::optional<Duration> wait;  // for the nodes to be ready; unset: default_wait()
   std::set<std::string> given;   // names of the flags that were set

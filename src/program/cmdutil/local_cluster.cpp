@@ -12,6 +12,7 @@
 #include <sstream>
 
 #include "skiff/api/client/kubeconfig.hpp"
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -33,10 +34,11 @@ bool is_valid_cluster_name(const std::string& name) {
   const auto is_alphanumeric = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
   };
-  return !name.empty() && name.size() <= kMaxLength && is_alphanumeric(name.front()) &&
-         is_alphanumeric(name.back()) && std::all_of(name.begin(), name.end(), [&](char c) {
-           return is_alphanumeric(c) || c == '-';
-         });
+  const auto is_label = [&](std::string_view label) {
+    return !label.empty() && is_alphanumeric(label.front()) && is_alphanumeric(label.back()) &&
+           std::ranges::all_of(label, [&](char c) { return is_alphanumeric(c) || c == '-'; });
+  };
+  return name.size() <= kMaxLength && std::ranges::all_of(split(name, '.'), is_label);
 }
 
 // The state and the parent PID from /proc/PID/stat. They follow the name, which may hold anything.
@@ -158,6 +160,28 @@ std::int64_t node_number(std::string_view name) {
   return name == node_name(number) ? number : 0;
 }
 
+const NodeSettings& LocalClusterSettings::of_node(std::int64_t number) const {
+  static const NodeSettings none;
+  if (number < 1 || number > std::ssize(node_settings)) return none;
+  return node_settings[static_cast<std::size_t>(number - 1)];
+}
+
+std::string LocalClusterSettings::name_of_node(std::int64_t number) const {
+  return of_node(number).name.empty() ? node_name(number) : of_node(number).name;
+}
+
+std::int64_t LocalClusterSettings::number_of_node(std::string_view name) const {
+  const auto found = std::ranges::find(node_settings, name, &NodeSettings::name);
+  if (name.empty() || found == node_settings.end()) return node_number(name);
+  return found - node_settings.begin() + 1;
+}
+
+std::int64_t LocalClusterSettings::servers() const {
+  std::int64_t count = 1;
+  while (of_node(count + 1).server) ++count;
+  return count;
+}
+
 std::string clusters_directory() {
   const std::string chosen = getenv_or_empty("SKIFF_CLUSTERS");
   std::error_code ec;
@@ -168,7 +192,7 @@ Result<LocalCluster> LocalCluster::named(const std::string& name) {
   if (!is_valid_cluster_name(name)) {
     return Error{Code::bad_request, "\"" + name +
                                         "\" is not a valid cluster name; use at most 40 characters "
-                                        "from a-z, 0-9 and -, such as dev-2"};
+                                        "from a-z, 0-9, - and ., such as dev-2"};
   }
   for (const std::string& directory : searched_directories()) {
     LocalCluster cluster(name, directory + "/" + name);
@@ -205,7 +229,13 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
 }
 
 Result<Value> LocalCluster::read_kubeconfig() const {
-  return client::read_kubeconfig_file(kubeconfig());
+  SKIFF_TRY(Value config, client::read_kubeconfig_file(kubeconfig()));
+  const Result<LocalClusterSettings> s = settings();
+  if (!s || s->conventions.kubeconfig_host.empty()) return config;
+  const std::string url = fmt::format("https://{}:{}", s->conventions.kubeconfig_host, s->port);
+  for (Value& entry : config.member("clusters").mutable_items())
+    api::edit<api::clientcmdv1::Cluster>(entry.member("cluster")).set_server(url);
+  return config;
 }
 
 std::string LocalCluster::context() const {
@@ -220,6 +250,23 @@ static void json_fields(api::JsonFields& f, AddedContext& c) {
   f("previousContext", c.previous_context);
   f("madeKubeconfig", c.created_kubeconfig);
   f.omit_empty("caDigest", c.ca_digest);
+}
+
+static void json_fields(api::JsonFields& f, PortMapping& m) {
+  f("address", m.address);
+  f("host", m.host);
+  f("port", m.port);
+  f.omit_empty("udp", m.udp);
+}
+
+static void json_fields(api::JsonFields& f, NodeSettings& n) {
+  f("name", n.name);
+  f.omit_empty("server", n.server);
+  f.omit_empty("flags", n.flags);
+  f.omit_empty("kubelet", n.kubelet);
+  f.omit_empty("registries", n.registries);
+  f.omit_empty("mounts", n.mounts);
+  f.omit_empty("ports", n.ports);
 }
 
 static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
@@ -240,6 +287,12 @@ static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
   f.omit_empty("serverFlags", s.server_flags);
   f.omit_empty("nodeSizes", s.node_sizes);
   f.omit_empty("stoppedNodes", s.stopped_nodes);
+  f.omit_empty("nodeSettings", s.node_settings);
+  f.omit_empty("contextName", s.conventions.context);
+  f.omit_empty("kubeconfigHost", s.conventions.kubeconfig_host);
+  f.omit_empty("onlyMappedPorts", s.conventions.only_mapped_ports);
+  f.omit_empty("standardIsDefault", s.conventions.standard_is_default);
+  f("searchDomains", s.conventions.search_domains);
 }
 
 Result<LocalClusterSettings> LocalCluster::settings() const {

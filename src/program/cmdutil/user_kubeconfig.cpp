@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -71,6 +72,16 @@ Value with_recorded_ca(Value server_config, const Value& config, const AddedCont
   return server_config;
 }
 
+// Removes the entries called `name`, unless add_context() can update them.
+void free_context_name(Value& config, const Value& server_config, const std::string& name) {
+  if (Value tried = config; add_context(tried, server_config, name) == name) return;
+  print_err("warning: replacing the context {} of another cluster\n", name);
+  for (const char* list : {"clusters", "users", "contexts"}) {
+    std::erase_if(config.member(list).mutable_items(),
+                  [&](const Value& entry) { return entry["name"].as_string() == name; });
+  }
+}
+
 }  // namespace
 
 client::KubeconfigFiles user_kubeconfig_files(const std::string& named) {
@@ -87,13 +98,14 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
                               const std::string& file) {
   const std::string path = fs::absolute(user_kubeconfig_files(file).file_to_change());
   Value others;
-  if (file.empty()) {
+  const std::string& fixed_name = settings.conventions.context;
+  if (file.empty() && fixed_name.empty()) {
     SKIFF_TRY(others, user_kubeconfig());
   }
   SKIFF_TRY(Value server_config, cluster.read_kubeconfig());
   if (::geteuid() == 0 && !in_container_image())
     mark_as_root_cluster(server_config, cluster.name());
-  AddedContext added{path, cluster.context()};
+  AddedContext added{path, fixed_name.empty() ? cluster.context() : fixed_name};
   const auto known = std::ranges::find(settings.contexts, path, &AddedContext::kubeconfig);
   if (known != settings.contexts.end()) {
     added = *known;
@@ -109,6 +121,7 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
     added.ca_digest = pki::sha256_hex(
         clientcmdv1::Config(server_config).clusters()[0].cluster().certificate_authority_data());
     added.previous_context = context_before(path, config);
+    if (!fixed_name.empty()) free_context_name(config, server_config, fixed_name);
     added.name = add_context(config, server_config, added.name, others);
     api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
     // First, so that a killed command leaves no context that `skiff down` does not know.

@@ -237,11 +237,16 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
   options.label_selector = wellknown::kLocalCluster;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
   std::vector<std::string> nodes;
-  for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
+  std::map<std::string, std::int64_t> numbers;
+  for (const client::ObjectPtr& node : list.items) {
+    const std::string& name = nodes.emplace_back(node->name());
+    const api::Value& directory = node->root()["metadata"]["labels"][cmdutil::kNodeDirectoryLabel];
+    numbers[name] = cmdutil::node_number(directory.as_string_or(name));
+  }
   if (args->local) {
     for (const std::string& stopped : args->local->stopped_nodes) std::erase(nodes, stopped);
   }
-  std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+  std::ranges::sort(nodes, std::greater(), [&](const std::string& name) { return numbers[name]; });
   if (!nodes.empty()) co_return nodes;
   co_return bad_request("the context \"" + client->access().context +
                         "\" is not a local cluster; use --cluster NAME, or run this command on "
@@ -252,7 +257,7 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
 Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall call) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
   SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
-  if (call.path == "/import") nodes.assign(1, cmdutil::node_name(1));
+  if (call.path == "/import") nodes.erase(nodes.begin(), nodes.end() - 1);
   const bool any_node = call.path == "/tag" || call.path == "/rm";
   Result<ImageList> merged = Error{Code::not_found, ""};
   std::set<std::string> seen;

@@ -96,6 +96,42 @@ enum class HomeSharing : std::uint8_t { read_write, read_only, none };
 // From "rw", "ro" or "none".
 Result<HomeSharing> parse_home_sharing(std::string_view text);
 
+// A host port that always leads to one port of one node.
+struct PortMapping {
+  std::string address;     // IPv4, on the host
+  std::uint16_t host = 0;  // 0: any free port
+  std::uint16_t port = 0;
+  bool udp = false;
+  bool operator==(const PortMapping&) const = default;
+};
+
+// What only one node has. No flag sets this or ClusterConventions: both come from the cluster file
+// of another tool.
+struct NodeSettings {
+  std::string name;                // of its Node and its host; "": node_name()
+  bool server = false;             // the first node is one in any case
+  std::vector<std::string> flags;  // each "--NAME=VALUE", with the paths that the node sees
+  api::Value kubelet;              // fields of a KubeletConfiguration, or null
+  api::Value registries;           // the content of a --registries file, or null
+  std::vector<NodeMount> mounts;   // a missing source is created as a directory
+  std::vector<PortMapping> ports;
+  bool operator==(const NodeSettings&) const = default;
+};
+
+struct ClusterConventions {
+  // The name of its kubeconfig entries, which replace any others of that name.
+  // "": LocalCluster::context(), or a variation that is unused.
+  std::string context;
+  std::string kubeconfig_host;       // in the URL of those entries; "": 127.0.0.1
+  bool only_mapped_ports = false;    // the ports of Services, pods and Ingresses are not forwarded
+  bool standard_is_default = false;  // the StorageClass "standard", in place of "local-path"
+  std::optional<std::vector<std::string>> search_domains;  // of the nodes; unset: the host's
+  bool operator==(const ClusterConventions&) const = default;
+};
+
+// A label of the nodes that have a NodeSettings::name: their node_name().
+inline constexpr const char* kNodeDirectoryLabel = "skiff.io/local-node";
+
 // Lists hold the values of the flags of `skiff up`, with absolute paths.
 struct LocalClusterSettings {
   std::int64_t nodes = 1;
@@ -108,7 +144,7 @@ struct LocalClusterSettings {
   HomeSharing share_home = HomeSharing::read_write;
   bool logins = true;  // nodes pull with the registry logins of Docker and Podman
   std::vector<NodeResource> node_sizes;
-  std::vector<std::string> stopped_nodes;  // names, from `skiff node stop`
+  std::vector<std::string> stopped_nodes;  // name_of_node(), from `skiff node stop`
   std::vector<NodeLabel> labels;
   std::vector<PublishedPort> publish;
   std::vector<AllowedPort> allow_host_ports;
@@ -116,7 +152,16 @@ struct LocalClusterSettings {
   std::vector<std::string> server_flags;  // each "--NAME=VALUE"
   // The registry ports of the clusters that this is a copy of. Its image names contain them.
   std::vector<std::string> original_registry_ports;
-  std::vector<AddedContext> contexts;  // one per file, the latest last
+  std::vector<AddedContext> contexts;       // one per file, the latest last
+  std::vector<NodeSettings> node_settings;  // from the first node on; may be shorter or longer
+  ClusterConventions conventions;
+
+  const NodeSettings& of_node(std::int64_t number) const;
+  // The name of the Node object. The node's directory always has node_name().
+  std::string name_of_node(std::int64_t number) const;
+  // For either of those names; 0 for any other.
+  std::int64_t number_of_node(std::string_view name) const;
+  std::int64_t servers() const;  // they are the first nodes
 };
 
 // A line of the file `ports`.
@@ -133,7 +178,7 @@ class LocalCluster {
   static constexpr const char* kSettingsFile = "cluster.yaml";
 
   // The existing cluster of that name, or else a new one in clusters_directory(). Fails with
-  // bad_request unless `name` is an RFC 1123 label of at most 40 characters.
+  // bad_request unless `name` is an RFC 1123 subdomain of at most 40 characters.
   static Result<LocalCluster> named(const std::string& name);
   // Opens the cluster in an existing directory. Used by its supervisor.
   static LocalCluster at(const std::string& directory);
@@ -146,7 +191,8 @@ class LocalCluster {
   const std::string& directory() const noexcept { return directory_; }
   std::string file(const std::string& name) const { return directory_ + "/" + name; }
   std::string kubeconfig() const { return file("node-1/kubeconfig"); }
-  // The contents of kubeconfig(); not_found before the server's first start.
+  // The contents of kubeconfig(), with ClusterConventions::kubeconfig_host; not_found before the
+  // server's first start.
   Result<api::Value> read_kubeconfig() const;
   // The preferred name of its kubeconfig entries: "skiff" for the cluster `default`.
   std::string context() const;

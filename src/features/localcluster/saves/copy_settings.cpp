@@ -29,6 +29,9 @@ void copy_state_settings(const Settings& from, Settings& to) {
   to.labels = from.labels;
   to.server_flags = from.server_flags;
   to.original_registry_ports = from.original_registry_ports;
+  to.node_settings.resize(from.node_settings.size());
+  for (std::size_t i = 0; i < from.node_settings.size(); ++i)
+    to.node_settings[i].name = from.node_settings[i].name;
 }
 
 template <class Predicate>
@@ -53,6 +56,11 @@ CopiedSettings settings_for_clone(const Settings& original) {
   if (std::exchange(s.address, defaults.address) != defaults.address)
     copy.omitted.emplace_back("--address");
   if (!std::exchange(s.publish, {}).empty()) copy.omitted.emplace_back("--publish");
+  s.conventions = {.search_domains = original.conventions.search_domains};
+  std::size_t mappings = 0;
+  for (cmdutil::NodeSettings& node : s.node_settings)
+    mappings += std::exchange(node.ports, {}).size();
+  if (mappings != 0) copy.omitted.emplace_back("port mappings");
   omit_server_flags(copy, [](const std::string& name) {
     return std::ranges::count(kFlagsOfOneCluster, name) != 0;
   });
@@ -66,6 +74,12 @@ CopiedSettings portable_settings(const Settings& original) {
   copy.settings.share_home = cmdutil::HomeSharing::none;
   copy.settings.logins = false;
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
+  const auto has_own_settings = [](const cmdutil::NodeSettings& node) {
+    return !node.flags.empty() || !node.mounts.empty() || !node.kubelet.empty() ||
+           !node.registries.empty();
+  };
+  if (std::ranges::any_of(cloned.node_settings, has_own_settings))
+    copy.omitted.emplace_back("settings of single nodes");
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
   omit_server_flags(
       copy, [](const std::string& name) { return std::ranges::count(kPortableFlags, name) == 0; });

@@ -79,7 +79,7 @@ PodNames mark_as_restarted(backup::ClusterState& state,
                            const cmdutil::LocalClusterSettings& settings, WallTime now) {
   std::set<std::string> nodes;
   backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
-    if (cmdutil::node_number(node->name()) == 0 || wellknown::is_virtual(node.json())) return;
+    if (settings.number_of_node(node->name()) == 0 || wellknown::is_virtual(node.json())) return;
     nodes.insert(node->name());
     // No other key may take the name of a Node whose kubelet has reported.
     node.edit().status().node_info().set_kubelet_version("");
@@ -113,7 +113,10 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
     shared.emplace_back(cmdutil::kHostRoot);
     if (!settings.home.empty()) shared.push_back(settings.home);
   }
-  for (const cmdutil::NodeMount& mount : settings.mounts) {
+  std::vector<cmdutil::NodeMount> mounts = settings.mounts;
+  for (const cmdutil::NodeSettings& node : settings.node_settings)
+    mounts.insert(mounts.end(), node.mounts.begin(), node.mounts.end());
+  for (const cmdutil::NodeMount& mount : mounts) {
     if (mount.read_only) continue;
     shared.insert(shared.end(), {mount.target, cmdutil::kHostRoot + mount.source});
   }

@@ -1,0 +1,47 @@
+// How another feature describes, creates and deletes local clusters. All functions block.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/version.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+struct ClusterDescription {
+  std::string name;
+  // Only nodes, labels, address, share_home, server_flags, node_settings and conventions are used.
+  cmdutil::LocalClusterSettings settings;
+  std::optional<std::uint16_t> port;  // of the API server; unset: the first free one
+  std::vector<std::string> warnings;  // one line each, printed before the cluster starts
+};
+
+// A Feature that also derives from this class lets `skiff up -f` read the files of another tool.
+class ClusterFileFormat {
+ public:
+  // What the command line has set in place of the file.
+  struct Overrides {
+    std::optional<std::string> name;
+    std::optional<api::Release> release;
+  };
+
+  virtual ~ClusterFileFormat() = default;
+  virtual bool recognizes(const api::Value& document) const = 0;
+  // These take the content of a file that it recognizes, and change nothing on the host.
+  virtual Result<std::string> cluster_name(std::string_view text) const = 0;
+  virtual Result<ClusterDescription> describe(std::string_view text,
+                                              const Overrides& overrides) const = 0;
+};
+
+// Acts and prints as `skiff up --kubeconfig KUBECONFIG` ("": without that flag), but fails with
+// already_exists if the cluster exists. `wait` can only extend the usual wait for the nodes.
+Result<void> create_cluster(ClusterDescription description, const std::string& kubeconfig,
+                            Duration wait);
+
+// `skiff down`.
+Result<int> down_main(cmdutil::CommandLine& line);
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,18 @@
+// Turns the cluster files of other tools into the arguments of `skiff up`.
+#pragma once
+
+#include <memory>
+
+#include "skiff/features/localcluster/cluster_description.hpp"
+#include "up_arguments.hpp"
+
+namespace skiff::localcluster {
+
+// The feature that reads a file with this content, or null.
+std::shared_ptr<const ClusterFileFormat> format_of(std::string_view text);
+
+// Adds the content of `a.file` to `a`. What the command line has set takes precedence.
+Result<void> load_foreign_file(UpArguments& a, const ClusterFileFormat& format,
+                               std::string_view text, bool has_name_argument);
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,28 @@
+// Where the user's mounts go in the root file system of a node. All functions block.
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "skiff/program/cmdutil/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+// On a node, a symbolic link to the directory `kubelet` in its data directory.
+inline constexpr const char* kKubeletLink = "/var/lib/kubelet";
+
+// Those of all nodes, and then its own.
+std::vector<cmdutil::NodeMount> mounts_of_node(const cmdutil::LocalClusterSettings& settings,
+                                               std::int64_t number);
+
+// Moves the mounts below kKubeletLink to where the link leads, and behind the other mounts, one of
+// which provides `data_dir`. Call it on the host.
+void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
+                                 const std::string& data_dir);
+
+// If `target` is missing from a read-only directory, such as one of the host's system directories,
+// covers that directory with a writable one that has the same entries. Call it on the node.
+Result<void> allow_mount_point(const std::filesystem::path& target);
+
+}  // namespace skiff::localcluster
