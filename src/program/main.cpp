@@ -7,6 +7,7 @@ int main(int argc, char** argv) {
   // clang-format off
   static constexpr skiff::FeatureFactory kFeatures[] = {
       skiff::localcluster::make_feature,
+      skiff::kind::make_feature,
       skiff::install::make_feature,
       skiff::dashboard::make_feature,
       skiff::diagnostics::make_feature,

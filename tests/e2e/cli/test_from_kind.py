@@ -1,4 +1,4 @@
-"""docs/migrating-from-kind.md: what replaces the settings of kind, k3d and minikube."""
+"""docs/migrating-from-kind.md: what replaces the settings of k3d and minikube."""
 import re
 
 from common import ROOT
@@ -17,7 +17,7 @@ def test_the_flags_of_the_guide_start_a_cluster():
     assert api.url.endswith(":7443") and api.names("node", labelSelector="zone=b") == ["node-2"]
 
 
-def test_a_file_of_kind_points_to_the_guide():
+def test_a_file_of_k3d_points_to_the_guide():
     user = LocalUser()
-    user.write("kind.yaml", "{kind: Cluster, apiVersion: kind.x-k8s.io/v1alpha4}")
-    assert GUIDE in user.refused("up -f kind.yaml")
+    user.write("k3d.yaml", "{kind: Simple, apiVersion: k3d.io/v1alpha5}")
+    assert GUIDE in user.refused("up -f k3d.yaml")

@@ -1,0 +1,1 @@
+skiff_module(features/kind COLD MODULES localcluster)
