@@ -49,10 +49,11 @@ class NetworkWarnings final : public registry::AdmissionPlugin {
 Result<apiserver::TokenOptions> token_options_of(const ServerOptions& options,
                                                  const membership::Identity& identity) {
   SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity.service_account_key_pem));
-  apiserver::TokenOptions out{std::move(key), {}, "", {}};
-  for (const pki::PublicKey& other : identity.other_service_account_keys) {
-    if (other.id() == out.signing_key.public_key().id()) continue;
-    out.older_keys.push_back(other);
+  apiserver::TokenOptions out{std::move(key), {}, "", options.api.audiences};
+  for (const auto* keys : {&identity.other_service_account_keys, &options.api.verification_keys}) {
+    for (const pki::PublicKey& other : *keys) {
+      if (other.id() != out.signing_key.public_key().id()) out.older_keys.push_back(other);
+    }
   }
   out.issuer = options.certificates.provided.service_account_issuer;
   if (out.issuer.empty()) {
@@ -143,6 +144,7 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   registry::Options settings = registry_options_of(options.node);
   settings.admission = options.access.admission;
   settings.tokens = &tokens;
+  settings.event_ttl = options.api.event_ttl.value_or(settings.event_ttl);
   auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
   auto& tasks = exits.make<TaskGroup>(api_env.executor);
   exits.defer_join("the registry", tasks);
@@ -186,6 +188,7 @@ registry::Options registry_options_of(const daemon::NodeOptions& options) {
   // With high availability, the leader lists the reachable servers.
   if (const auto address = options.advertised_ip()) o.advertise_address = address->to_string();
   o.advertise_port = options.https_port;
+  o.local_path_class = !options.disabled("local-storage");
   if (options.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
   for (const auto& feature : options.features) feature->extend_registry(o.extensions);
   return o;

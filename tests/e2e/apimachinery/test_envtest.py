@@ -3,10 +3,12 @@ with envtest's own serving and user certificates."""
 import contextlib
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
 
+import debian  # noqa: F401  (puts the real etcd in PATH)
 import sandbox
 from api import ALL, Api, tls_context
 from common import SKIFF, TIMEOUT, http_get, run, wait_for
@@ -80,6 +82,64 @@ def test_help_has_the_flags_that_envtest_looks_for(home):
     assert not re.search(r"(?m)^\s*--insecure-port", run(home / "kube-apiserver", "--help").stdout)
 
 
+def flags_of(program):
+    printed = run(program, "--help", ok=False)
+    return set(re.findall(r"(?m)^\s+(?:-\w, )?--([\w-]+)", printed.stdout + printed.stderr))
+
+
+def test_it_knows_the_flags_of_the_real_programs(home, pytestconfig):
+    """kube-apiserver's are compared only with --upstream."""
+    programs = [pathlib.Path(shutil.which("etcd"))]
+    if pytestconfig.option.upstream:
+        programs = [pytestconfig.option.upstream / name for name in ("etcd", "kube-apiserver")]
+    for program in programs:
+        theirs = flags_of(program)
+        assert len(theirs) > 50 and not theirs - flags_of(home / program.name)
+
+
+def test_a_flag_without_effect_gets_a_warning_and_an_unknown_one_an_error(home, etcd):
+    ineffective = "--enable-priority-and-fairness=false", "--profiling", "--tls_min_version=VersionTLS13", "--v=4"
+    with kube_apiserver(home, *ineffective, "-v", "4", "--audit-log-format=json"):
+        pass
+    warned = set(re.findall(r"warning: --(\S+) has no effect", (home / "log").read_text()))
+    of_etcd = {"advertise-client-urls", "listen-peer-urls"}
+    assert warned - of_etcd == {"enable-priority-and-fairness", "profiling", "tls-min-version", "v"}
+    assert "unknown flag --profilling" in run(home / "kube-apiserver", "--profilling", ok=False).stderr
+    assert "expected http://" in run(home / "etcd", "-listen-client-urls", "https://127.0.0.1:1", ok=False).stderr
+    assert run(home / "kube-apiserver", "--version").stdout.startswith("Kubernetes v1.")
+
+
+def test_the_flags_of_tokens_and_watches_are_honored(home, etcd):
+    with kube_apiserver(home, "--api-audiences=a,b") as api:
+        api.create(manifest("ServiceAccount", "robot"))
+        token = api.token("robot", audiences=["b"])
+        api.as_user(token).expect(200, "GET", "/api")
+        api.as_user(api.token("robot", audiences=["c"])).expect(401, "GET", "/api")
+    new_certificate(home / "next", "/CN=sa")
+    rotated = f"--service-account-signing-key-file={home}/next.key", f"--service-account-key-file={home}/next.crt"
+    with kube_apiserver(home, "--api-audiences=b", *rotated, "--min-request-timeout=1") as api:
+        api.as_user(token).expect(200, "GET", "/api")
+        api.text(api.path("configmaps", watch="true"))
+
+
+@pytest.mark.full
+def test_events_expire_as_the_flag_says(home, etcd):
+    with kube_apiserver(home, "--event-ttl=1s") as api:
+        api.create(manifest("Event", "e", involvedObject={"namespace": "default"}))
+        api.wait_gone("events", "e", seconds=30 + TIMEOUT)  # the period of the sweep
+
+
+def test_it_has_the_defaults_of_kube_apiserver(home, etcd):
+    with kube_apiserver(home) as api:
+        assert not api.list("storageclasses") and not api.list("ingressclasses") and not api.list("crd")
+        assert "metrics.k8s.io" not in [group["name"] for group in api.expect(200, "GET", "/apis")["groups"]]
+        api.impersonating("system:node:a", "system:nodes", "system:masters").create(manifest("Node", "b"))
+    with kube_apiserver(home, "--enable-admission-plugins=NodeRestriction") as api:
+        node = api.impersonating("system:node:a", "system:nodes", "system:masters")
+        node.expect(403, "POST", "/api/v1/nodes", manifest("Node", "c"))
+    assert not list(home.glob("**/audit.log"))
+
+
 def test_it_is_only_an_api_server_and_its_state_outlives_it(home, etcd):
     with kube_apiserver(home) as api:
         api.create(deployment("d"), busybox_pod("p"))
@@ -95,7 +155,8 @@ def test_the_directory_selects_the_version(home, etcd):
     with kube_apiserver(home) as api:
         api.create(busybox_pod("p"))  # the state of the default version must not prevent it
     run(SKIFF, "envtest", "--emulated-version", "1.35", home)
-    with kube_apiserver(home, "--feature-gates=HostnameOverride=false,CBORServingAndStorage=true") as api:
+    gates = "--feature-gates=HostnameOverride=false,CBORServingAndStorage=true", "--feature-gates=ImageVolume=true"
+    with kube_apiserver(home, *gates) as api:
         assert api.expect(200, "GET", "/version")["minor"] == "35"
         assert "warning: feature gate CBORServingAndStorage cannot be switched" in (home / "log").read_text()
         assert "hostnameOverride" not in api.create(busybox_pod("q", hostnameOverride="h"))["spec"]

@@ -26,7 +26,10 @@ def webhook(kind, verb, *operations):
 
 
 def test_every_kind_of_webhook_is_called(env):
-    run(*languages.go("envtest"), env=env)
+    """As under a Makefile that sets KUBEBUILDER_ASSETS itself."""
+    env["TEST_ASSET_KUBE_APISERVER"] = env["KUBEBUILDER_ASSETS"] + "/kube-apiserver"
+    env["TEST_ASSET_ETCD"] = env["KUBEBUILDER_ASSETS"] + "/etcd"
+    run(*languages.go("envtest"), env=dict(env, KUBEBUILDER_ASSETS="/nonexistent"))
 
 
 def test_an_operator_passes_its_own_tests(env, tmp_path):

@@ -205,6 +205,7 @@ struct Options {
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
   std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };
 

@@ -13,6 +13,13 @@
 
 namespace skiff::server {
 
+// Settings of the API server for which `skiff server` has no flags.
+struct ApiSettings {
+  std::vector<std::string> audiences;             // of accepted tokens; empty: the issuer
+  std::vector<pki::PublicKey> verification_keys;  // of ServiceAccount tokens, besides its own
+  std::optional<Duration> event_ttl;              // empty: the registry's default
+};
+
 struct ServerOptions {
   daemon::ProcessOptions process;
   daemon::NodeOptions node;
@@ -21,6 +28,7 @@ struct ServerOptions {
   membership::CertificateOptions certificates;
   membership::ReleaseOptions release;
   AccessOptions access;
+  ApiSettings api;
   controllers::Options controllers;
   scheduler::Options scheduler;
   std::string scheduler_config;           // a file

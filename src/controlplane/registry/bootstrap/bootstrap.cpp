@@ -154,7 +154,7 @@ std::vector<Write> bootstrap_writes(const Core& core) {
           "system-node-critical", kNodeCritical,
           "Used for system critical pods that must not be moved from their current node."));
   // After the first start, the leader creates or deletes it, depending on --disable.
-  if (!core.find("", "namespaces", "", "kube-system"))
+  if (core.options.local_path_class && !core.find("", "namespaces", "", "kube-system"))
     add(core, writes, wellknown::local_path_class());
   add_roles(core, writes);
   for (Value& service : outdated_api_services(core)) add(core, writes, std::move(service), true);

@@ -1,0 +1,215 @@
+#include "kube_apiserver.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "assets.hpp"
+#include "etcd.hpp"
+#include "ineffective_flags.hpp"
+#include "skiff/api/emulation.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/print.hpp"
+#include "skiff/program/daemon/version.hpp"
+#include "skiff/program/server/server.hpp"
+
+namespace skiff::envtest {
+namespace {
+
+// The flags that are not stored in ServerOptions as they are.
+struct ApiFlags {
+  membership::DatastoreChoice etcd_servers;
+  membership::Options::EtcdFiles etcd_files;
+  std::optional<netlink::IpAddress> advertise_address;
+  std::string cert_dir = "/var/run/kubernetes";
+  std::string certificate;
+  std::string key;
+  std::vector<std::string> issuers;
+  std::vector<std::string> verification_key_files;
+  std::vector<api::GateSettings> gates;
+  std::optional<int> max_reads;
+  std::optional<int> max_writes;
+  std::optional<int> watch_seconds;
+  bool version = false;
+};
+
+class ApiServerOnly final : public Feature {
+ public:
+  explicit ApiServerOnly(ApiFlags flags) : flags_(std::move(flags)) {}
+
+  void narrow_scope(ServerScope& scope) const override {
+    scope.node = scope.addons = scope.controllers = false;
+  }
+
+  Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& api) override {
+    // With API Priority and Fairness, upstream adds the two limits.
+    if (flags_.max_reads || flags_.max_writes)
+      api.max_in_flight = flags_.max_reads.value_or(400) + flags_.max_writes.value_or(200);
+    if (api.max_in_flight == 0) {
+      return bad_request(
+          "--max-requests-inflight and --max-mutating-requests-inflight must not both be 0");
+    }
+    if (flags_.watch_seconds > 0) api.watch_timeout = std::chrono::seconds(*flags_.watch_seconds);
+    return {};
+  }
+
+ private:
+  ApiFlags flags_;
+};
+
+void add_token_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
+  f.add("service-account-issuer", &a.issuers, "URL", "issuer (iss claim) of ServiceAccount tokens")
+      .keep_commas();
+  f.add("service-account-signing-key-file", &o.certificates.provided.service_account_key, "FILE",
+        "private key that signs ServiceAccount tokens");
+  f.add("service-account-key-file", &a.verification_key_files, "FILE",
+        "keys that verify ServiceAccount tokens; may be repeated")
+      .keep_commas();
+  f.add("api-audiences", &o.api.audiences, "NAME,...",
+        "audiences of the tokens that this server accepts (default: the issuer)");
+}
+
+void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
+  f.add("etcd-servers", &a.etcd_servers, "DATASTORE", "comma-separated etcd endpoints");
+  f.add("etcd-cafile", &a.etcd_files.ca, "FILE", "CA bundle that verifies etcd");
+  f.add("etcd-certfile", &a.etcd_files.certificate, "FILE", "etcd client certificate");
+  f.add("etcd-keyfile", &a.etcd_files.key, "FILE", "etcd client private key");
+  f.add("secure-port", &o.node.https_port, "PORT", "API server port", cmdutil::kPortNumber);
+  f.add("bind-address", &o.node.bind_address, "ADDR", "IP address that the API server listens on");
+  f.add("advertise-address", &a.advertise_address, "ADDR",
+        "IP address in the endpoints of the Service kubernetes");
+  f.add("cert-dir", &a.cert_dir, "DIR", "directory that contains apiserver.crt and apiserver.key");
+  f.add("tls-cert-file", &a.certificate, "FILE",
+        "serving certificate (default: apiserver.crt in --cert-dir)");
+  f.add("tls-private-key-file", &a.key, "FILE",
+        "serving private key (default: apiserver.key in --cert-dir)");
+  f.add("client-ca-file", &o.certificates.provided.client_ca, "FILE",
+        "CA bundle that verifies client certificates");
+  f.add("service-cluster-ip-range", &o.node.cluster.service_cidr, "CIDR", "Service IP range");
+  f.add("service-node-port-range", &o.node.cluster.node_ports, "MIN-MAX",
+        "port range for NodePort Services");
+  add_token_flags(f, a, o);
+  constexpr cmdutil::Between<int> kCount{0, 1'000'000'000};
+  f.add("max-requests-inflight", &a.max_reads, "N",
+        "with --max-mutating-requests-inflight, the limit of concurrent requests", kCount);
+  f.add("max-mutating-requests-inflight", &a.max_writes, "N", "see --max-requests-inflight",
+        kCount);
+  f.add("min-request-timeout", &a.watch_seconds, "SECONDS",
+        "minimum time after which a watch without a timeout ends (default 1800)", kCount);
+  f.add("event-ttl", &o.api.event_ttl, "DURATION", "how long Events are kept (default 1h)",
+        cmdutil::AtLeast<Duration>{1s});
+  f.add("feature-gates", &a.gates, "NAME=BOOL,...",
+        "Kubernetes features to enable or disable; a warning names those that cannot be switched",
+        api::parse_gate_settings);
+  f.add("emulated-version", &o.release.release, "VERSION", emulated_version_help(),
+        api::parse_release);
+  f.add("version", &a.version, "", "print the version and exit");
+  o.access.add_flags(f);
+}
+
+// Upstream's programs read "_" in a flag's name as "-".
+void normalize_flag_names(std::vector<std::string>& words) {
+  for (std::string& word : words) {
+    if (word.starts_with("--")) std::replace(word.begin(), std::ranges::find(word, '='), '_', '-');
+  }
+}
+
+// Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
+// left out with a warning.
+Result<void> choose_release(const ApiFlags& a, membership::ReleaseOptions& o) {
+  SKIFF_TRY(const std::string recorded, release_of_directory(program_invocation_name));
+  if (!o.release && !recorded.empty()) {
+    SKIFF_TRY(o.release, api::parse_release(recorded));
+  }
+  for (const api::GateSettings& settings : a.gates) {
+    for (const auto& [name, enabled] : settings) o.gates[name] = enabled;
+  }
+  std::erase_if(o.gates, [&](const auto& gate) {
+    const auto valid =
+        api::check_gate(o.release.value_or(api::kDefaultRelease), gate.first, gate.second);
+    if (!valid) print_err("warning: {}\n", valid.error().message);
+    return !valid;
+  });
+  return {};
+}
+
+Result<void> choose_credentials(const ApiFlags& a, server::ServerOptions& o) {
+  membership::ProvidedIdentity& provided = o.certificates.provided;
+  provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
+  provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
+  if (a.certificate.empty() && ::access(provided.certificate.c_str(), R_OK) != 0)
+    provided.certificate.clear();  // the server then issues one
+  if (!a.issuers.empty()) provided.service_account_issuer = a.issuers.front();
+  if (a.issuers.size() > 1) warn_of_no_effect("each --service-account-issuer after the first");
+  for (const std::string& file : a.verification_key_files) {
+    const std::string flag = "--service-account-key-file " + file;
+    SKIFF_TRY(const std::string pem, annotate(files::read(file), flag));
+    SKIFF_TRY(const auto keys, annotate(pki::PublicKey::all_from_pem(pem), flag));
+    std::ranges::copy(keys, std::back_inserter(o.api.verification_keys));
+  }
+  return {};
+}
+
+// A skiff server has safer defaults than kube-apiserver, which a test would notice.
+void use_upstream_defaults(const cmdutil::Flags& flags, server::AccessOptions& o) {
+  constexpr std::string_view kNodeRestriction = "NodeRestriction";
+  if (std::ranges::count(o.enabled_admission, kNodeRestriction) == 0)
+    o.disabled_admission.emplace_back(kNodeRestriction);
+  if (!flags.given("authorization-mode")) o.settings.authorization.modes = {"AlwaysAllow"};
+  if (o.settings.audit.log_path.empty()) o.settings.audit.log_path = "none";
+}
+
+Result<void> choose_store(const ApiFlags& a, server::ServerOptions& o) {
+  if (a.etcd_servers.endpoints.empty()) return bad_request("--etcd-servers must be specified");
+  const std::string first = a.etcd_servers.endpoints.front();
+  std::string directory;
+  const Result<int> queried = cmdutil::run_task([&](Env env) -> Task<Result<void>> {
+    directory = co_await fake_etcd_directory(env, first);
+    co_return Result<void>();
+  });
+  if (!queried) return Error{Code::unavailable, "failed to query " + first};
+  if (directory.empty()) {
+    o.membership.datastore = a.etcd_servers;
+    o.membership.etcd_files = a.etcd_files;
+    o.node.data_dir = a.cert_dir + "/skiff";
+  } else {
+    if (!(a.etcd_files.ca + a.etcd_files.certificate + a.etcd_files.key).empty())
+      warn_of_no_effect("TLS for skiff envtest's etcd");
+    o.node.data_dir = directory + "/kube-apiserver";
+    o.membership.sqlite.durability = store::Durability::relaxed;  // a crash ends the test anyway
+  }
+  o.node.node_name = "envtest";
+  SKIFF_CHECK(o.membership.complete(o.node));
+  return o.access.complete(o.node.data_dir);
+}
+
+}  // namespace
+
+Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
+  ApiFlags a;
+  server::ServerOptions o;
+  add_api_flags(line, a, o);
+  const IneffectiveFlags ineffective(line, ineffective_apiserver_flags());
+  normalize_flag_names(line.args());
+  line.allow_empty_values();
+  SKIFF_CHECK(line.parse("skiff envtest's kube-apiserver\n"));
+  SKIFF_CHECK(choose_release(a, o.release));
+  if (a.version) {
+    SKIFF_CHECK(membership::assume_release(o.release));
+    print_out("Kubernetes {}\n", daemon::kubernetes_version());
+    return 0;
+  }
+  ineffective.warn();
+  use_upstream_defaults(line, o.access);
+  SKIFF_CHECK(choose_credentials(a, o));
+  SKIFF_CHECK(choose_store(a, o));
+  if (a.advertise_address && !a.advertise_address->unspecified())
+    o.node.advertise_address = a.advertise_address;
+  o.node.features.push_back(std::make_shared<ApiServerOnly>(a));
+  o.node.disable = {"scheduler", "kubelet", "network",        "proxy",
+                    "dns",       "helm",    "metrics-server", "local-storage"};
+  o.node.ips = {*netlink::IpAddress::parse(o.node.local_address())};
+  return server::run_server(std::move(o));
+}
+
+}  // namespace skiff::envtest
