@@ -146,7 +146,7 @@ const MAX_ITEMS = 8;
 const MAX_NODES_ABOVE_WARNINGS = 6; // a larger map would push the warnings off the screen
 
 interface Diagnosis {
-  problems: { group: string; plural: string; namespace: string; name: string; reason: string; what: string; advice: string }[];
+  problems: { group: string; plural: string; namespace: string; name: string; reason: string; what: string; log: string[]; advice: string }[];
   unreadable: string[];
 }
 
@@ -173,6 +173,7 @@ function Warnings(): JSX.Element {
           <State tone="bad">{p.reason}</State>
           <span>
             {p.what}
+            {p.log.length > 0 && <pre>{p.log.join("\n")}</pre>}
             <code class="dim">{p.advice}</code>
           </span>
         </a>

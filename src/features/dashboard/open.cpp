@@ -128,7 +128,13 @@ class DashboardBackend {
       found.push_back(
           {"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
     }
-    std::ranges::move(diagnostics::diagnose(workloads), std::back_inserter(found));
+    std::ranges::move(diagnostics::diagnose(workloads, nodes ? *nodes : Value()),
+                      std::back_inserter(found));
+    std::vector<diagnostics::CrashLog*> crashes;
+    for (diagnostics::WorkloadProblem& p : found) {
+      if (p.crash && revision == 0) crashes.push_back(&*p.crash);
+    }
+    co_await diagnostics::read_crash_logs(env_, client_, std::move(crashes));
     Value problems = Value::array();
     for (const diagnostics::WorkloadProblem& p : found) {
       problems.push_back(
@@ -138,6 +144,7 @@ class DashboardBackend {
                          {"name", p.name},
                          {"reason", p.reason},
                          {"what", p.what},
+                         {"log", p.crash ? api::encode_record(p.crash->lines) : Value::array()},
                          {"advice", diagnostics::with_cluster_flags(p.advice, cluster_flags_)}}));
     }
     co_return Value::object({{"problems", std::move(problems)},
@@ -150,7 +157,7 @@ class DashboardBackend {
     const Value nodes = listed ? *listed : Value();
     diagnostics::TrafficReport report = co_await diagnostics::check_traffic(
         env_, client_, ns, &workloads, &nodes, diagnostics::ConnectTo::proxy_backends);
-    std::ranges::move(diagnostics::diagnose(workloads), std::back_inserter(report.problems));
+    std::ranges::move(diagnostics::diagnose(workloads, nodes), std::back_inserter(report.problems));
     Value problems = Value::object();
     for (const diagnostics::WorkloadProblem& p : report.problems) {
       problems.set(fmt::format("{}/{}/{}", p.resource, p.ns, p.name), p.what);

@@ -122,6 +122,15 @@ std::vector<Requirement> check_requirements(const std::string& data_dir,
   return checks;
 }
 
+Requirement check_subordinate_ids(const localcluster::IdMappings& mappings) {
+  const bool ok = mappings.count > 0;
+  return describe_finding(
+      {"subordinate IDs", ok,
+       ok ? fmt::format("{} user and group IDs", mappings.count)
+          : localcluster::subordinate_ids_remedy(),
+       "images that switch users, such as nginx and postgres, fail with \"Invalid argument\""});
+}
+
 // Runs the checks in namespaces like those of a local cluster's nodes.
 int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
   const localcluster::IdMappings id_mappings = localcluster::find_id_mappings();
@@ -131,10 +140,13 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
   }
   const localcluster::DelegatedScope scope =
       localcluster::find_delegated_scope();  // not possible inside the user namespace
+  std::optional<Requirement> ids;            // nor is this
+  if (id_mappings.rootless) ids = check_subordinate_ids(id_mappings);
   const auto code =
       localcluster::run_as_namespace_root(id_mappings, CLONE_NEWNS | CLONE_NEWNET, [&] {
-        return report_requirements(
-            check_requirements(data_dir, id_mappings.rootless ? &scope : nullptr), document);
+        auto checks = check_requirements(data_dir, id_mappings.rootless ? &scope : nullptr);
+        if (ids) checks.push_back(*ids);
+        return report_requirements(checks, document);
       });
   if (code) return *code;
   const std::string reason = cmdutil::userns_blocker();

@@ -298,8 +298,9 @@ std::vector<Health::Warning> explain_health(const Subject& subject, const Worklo
     if (node_names.contains(warning.node)) out.push_back(std::move(warning));
   }
   const FailedJobPods job_pods = is_namespace ? FailedJobPods::skip : FailedJobPods::report;
-  for (WorkloadProblem& problem : diagnose(related, job_pods)) {
-    out.push_back({std::move(problem.what), std::move(problem.advice)});
+  for (WorkloadProblem& problem : diagnose(related, nodes, job_pods)) {
+    out.push_back(
+        {std::move(problem.what), std::move(problem.advice), "", std::move(problem.crash)});
   }
   add_rootless_hint(related, nodes, out);
   for (const std::string& message : related.unreadable) {

@@ -200,7 +200,7 @@ Health cluster_health(const cmdutil::ClusterStatus& server, const Value& nodes,
   for (const auto pod : pods) {
     ++phases[cmdutil::one_line(lower(pod.status().phase()))];
   }
-  for (WorkloadProblem& problem : diagnose(workloads)) {
+  for (WorkloadProblem& problem : diagnose(workloads, nodes)) {
     out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
   }
   for (const std::string& message : workloads.unreadable) {

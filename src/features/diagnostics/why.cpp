@@ -1,6 +1,7 @@
 // `skiff why`: explains why an object is not healthy, and runs the scheduler's plugins for a pod
 // that has no node. It works with any cluster, and needs only permissions to get and list.
-// With nodes/proxy, it also tests connections.
+// With pods/log, it shows the end of crashed containers' logs, and with nodes/proxy, it tests
+// connections.
 #include <fmt/format.h>
 
 #include <map>
@@ -129,7 +130,11 @@ void print_report(const WhyReport& report, const WhyArguments& arguments) {
             report.warnings.empty() ? "shows no problem." : "needs attention:");
   const std::size_t shown = std::min(report.warnings.size(), kMaxWarnings);
   for (const Health::Warning& w : std::span(report.warnings).first(shown)) {
-    print_out("! {}\n    {}\n", w.what, w.advice);
+    print_out("! {}\n", w.what);
+    if (w.crash) {
+      for (const std::string& line : w.crash->lines) print_out("    | {}\n", line);
+    }
+    print_out("    {}\n", w.advice);
   }
   if (shown < report.warnings.size()) {
     print_out("(and {} more; -o json lists them)\n", report.warnings.size() - shown);
@@ -234,6 +239,11 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
                    (object.ns().empty() ? "" : " in " + object.ns());
   const Value node_list = nodes ? *nodes : Value();
   report.warnings = explain_health(*subject, related, node_list);
+  std::vector<CrashLog*> crashes;
+  for (Health::Warning& warning : report.warnings) {
+    if (warning.crash) crashes.push_back(&*warning.crash);
+  }
+  co_await read_crash_logs(session->env, client, std::move(crashes));
   const ConnectTo connect_to =
       subject->resource->is("", "namespaces") ? ConnectTo::proxy_backends : ConnectTo::all_services;
   const TrafficReport traffic =

@@ -11,6 +11,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
+#include "skiff/api/wellknown/subordinate_ids.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -30,6 +31,7 @@ struct Symptom {
   std::string reason;
   std::string text;  // follows the object's name
   std::string advice;
+  std::optional<CrashLog> crash = {};
 };
 
 // A pull error repeats the image's name and URL several times before it gives the cause.
@@ -148,7 +150,7 @@ class Diagnosis {
     problems_.push_back({group, resource, object.namespace_(), object.name(), symptom.reason,
                          cmdutil::one_line(kind + " " + object.namespace_() + "/" + object.name() +
                                            " " + symptom.text),
-                         cmdutil::one_line(symptom.advice)});
+                         cmdutil::one_line(symptom.advice), std::move(symptom.crash)});
   }
 
   std::optional<Symptom> check_container(corev1::Pod pod, corev1::ContainerStatus c,
@@ -184,7 +186,8 @@ class Diagnosis {
       return Symptom{loops ? "CrashLoopBackOff" : "Error", text,
                      fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
                                  kubectl_arguments(pod.metadata()),
-                                 c.name().empty() ? "" : " -c " + cmdutil::shell_word(c.name()))};
+                                 c.name().empty() ? "" : " -c " + cmdutil::shell_word(c.name())),
+                     CrashLog{pod.key(), c.name(), restarted}};
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
@@ -310,6 +313,35 @@ class Diagnosis {
   std::vector<WorkloadProblem> problems_;
 };
 
+// With one user ID, the kernel answers "Invalid argument" to a change of the user or of an owner.
+std::optional<WorkloadProblem> single_user_hint(const std::vector<WorkloadProblem>& problems,
+                                                const Workloads& workloads, const Value& nodes) {
+  const auto restricted = [](corev1::Node node) {
+    return node.labels()[wellknown::kSubordinateIds] == "false";
+  };
+  if (!corev1::NodeList(nodes).items().find_if(restricted).is_set()) return {};
+  for (const WorkloadProblem& p : problems) {
+    if (p.resource != "pods" || p.reason == "ImagePullBackOff" || p.reason == "OOMKilled") continue;
+    const auto pod = corev1::PodList(workloads.pods).items().find_if([&](corev1::Pod one) {
+      return one.name() == p.name && one.ns() == p.ns;
+    });
+    const auto node = corev1::NodeList(nodes).items().find_if(
+        [&](corev1::Node one) { return one.name() == pod.spec().node_name(); });
+    if (!restricted(node)) continue;
+    return WorkloadProblem{
+        "",
+        "nodes",
+        "",
+        node.name(),
+        "Node",
+        cmdutil::one_line(fmt::format("node {} has no subordinate IDs (uidmap), so a container "
+                                      "fails if it changes its user or the owner of a file",
+                                      node.name())),
+        "skiff check names the remedy; then run skiff stop and skiff up"};
+  }
+  return {};
+}
+
 }  // namespace
 
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
@@ -352,8 +384,11 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
   co_return out;
 }
 
-std::vector<WorkloadProblem> diagnose(const Workloads& workloads, FailedJobPods job_pods) {
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads, const Value& nodes,
+                                      FailedJobPods job_pods) {
   std::vector<WorkloadProblem> problems = Diagnosis(workloads).run(job_pods);
+  if (auto hint = single_user_hint(problems, workloads, nodes))
+    problems.push_back(std::move(*hint));
   std::ranges::move(broken_ingress_backends(workloads), std::back_inserter(problems));
   return problems;
 }

@@ -29,6 +29,7 @@
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/quoting.hpp"
 #include "supervisor.hpp"
 #include "syn_gate.hpp"
 
@@ -42,7 +43,9 @@ constexpr const char* kBridge = "machines";
 constexpr std::size_t kMessageBytes = 64 * 1024;
 constexpr std::size_t kMaxDescriptors = 4;
 
-bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
+bool have_id_mappers() {
+  return ::access("/usr/bin/newuidmap", X_OK) == 0 && ::access("/usr/bin/newgidmap", X_OK) == 0;
+}
 
 struct IdRange {
   std::int64_t first = 0;
@@ -345,10 +348,7 @@ Result<InitMessage> receive_init_message(int fd) {
 IdMappings find_id_mappings() {
   IdMappings mappings;
   mappings.rootless = ::geteuid() != 0;
-  if (!mappings.rootless || !have_program("/usr/bin/newuidmap") ||
-      !have_program("/usr/bin/newgidmap")) {
-    return mappings;
-  }
+  if (!mappings.rootless || !have_id_mappers()) return mappings;
   const std::optional<cmdutil::LocalUser> user = cmdutil::user_by_id(::geteuid());
   if (!user) return mappings;  // newuidmap refuses a user without a name
   const IdRange uids = subordinate_ids("/etc/subuid", *user);
@@ -357,6 +357,29 @@ IdMappings find_id_mappings() {
   mappings.first_gid = gids.first;
   mappings.count = std::min(uids.count, gids.count);
   return mappings;
+}
+
+std::string subordinate_ids_remedy() {
+  if (!have_id_mappers())
+    return "newuidmap is missing; install the package uidmap (shadow-utils on Fedora)";
+  const std::optional<cmdutil::LocalUser> user = cmdutil::user_by_id(::geteuid());
+  if (!user) return fmt::format("newuidmap needs an account for the user ID {}", ::geteuid());
+  // The defaults of useradd, above all ranges of other users.
+  constexpr std::int64_t kCount = 65536;
+  std::int64_t first = 100000;
+  for (const char* path : {"/etc/subuid", "/etc/subgid"}) {
+    const std::string text = files::read_or_empty(path);
+    for (const std::string_view line : split(text, '\n')) {
+      const auto fields = split(line, ':');
+      if (fields.size() != 3) continue;
+      const std::int64_t start = parse_integer<std::uint32_t>(fields[1]).value_or(0);
+      first = std::max(first, start + parse_integer<std::uint32_t>(fields[2]).value_or(0));
+    }
+  }
+  return fmt::format(
+      "this user has no range in /etc/subuid or /etc/subgid; run: sudo usermod --add-subuids "
+      "{0}-{1} --add-subgids {0}-{1} {2}",
+      first, first + kCount - 1, cmdutil::shell_word(user->name));
 }
 
 Result<InitProcess> start_init(const IdMappings& mappings) {

@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/subordinate_ids.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -138,6 +139,8 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   labels.push_back(std::string(wellknown::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   labels.push_back(fmt::format("{}={}", wellknown::kRootless, ::geteuid() != 0));
+  if (const IdMappings mappings = find_id_mappings(); mappings.rootless)
+    labels.push_back(fmt::format("{}={}", wellknown::kSubordinateIds, mappings.count > 0));
   config.set("node-label", join(labels, ","));
   if (number == 1) {
     std::vector<std::string> names = api_server_names(settings);

@@ -264,9 +264,8 @@ std::string unavailable_features() {
   }
   // See find_id_mappings(): without a range of its own, the cluster has no user but this one.
   if (find_id_mappings().count == 0) {
-    out +=
-        "Rootless mode: pods can only run as UID 0 (other UIDs need the uidmap package and ranges "
-        "in /etc/subuid and /etc/subgid).\n";
+    out += "Rootless mode: images that switch users, such as nginx, will fail: " +
+           subordinate_ids_remedy() + "\n";
   }
   return out;
 }

@@ -58,21 +58,20 @@ std::string userns_blocker() {
     const char* file;
     const char* disabled_value;
     const char* enabled_value;
-    const char* alternative = "";
   };
   constexpr Sysctl kSysctls[] = {
       {"kernel.apparmor_restrict_unprivileged_userns",
-       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0",
-       "\nTo enable them for skiff only, install its AppArmor profile (skiff.apparmor)."},
+       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
       {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
       {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
   };
   if (::geteuid() == 0) return "";
   for (const Sysctl& s : kSysctls) {
     if (trim(files::read_or_empty(s.file)) != s.disabled_value) continue;
-    return std::string("unprivileged user namespaces are disabled (") + s.name + " is " +
-           s.disabled_value + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" +
-           s.enabled_value + s.alternative;
+    return fmt::format(
+        "unprivileged user namespaces are disabled; to enable them until the next boot, run: "
+        "sudo sysctl -w {}={}",
+        s.name, s.enabled_value);
   }
   return "";
 }

@@ -148,7 +148,7 @@ def test_status_names_only_broken_ingresses(server):
 
 def test_a_crashing_pod_gets_its_log_and_no_scores(server):
     pod = "pod/" + server.api.wait_list("pod", labelSelector="app=crash")[0]["metadata"]["name"]
-    assert "SCORE" not in explained(server, pod, "exited with code 7")
+    assert "SCORE" not in explained(server, pod, "exited with code 7", "\n    | bad flag\n")
     wait_for("the log", lambda: "bad flag" in follow(explained(server, pod, " logs "), "logs", ok=False).stdout)
 
 

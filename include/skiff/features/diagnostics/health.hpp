@@ -17,10 +17,12 @@ struct Health {
     std::string what;
     std::string advice;     // a command, or what to do
     std::string node = "";  // if it is about one
+    std::optional<CrashLog> crash = {};
 
     void json_fields(api::JsonFields& f) {
       f("what", what);
       f("advice", advice);
+      if (crash) f.omit_empty("log", crash->lines);
     }
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last

@@ -2,10 +2,12 @@
 // both show this diagnosis.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/features/diagnostics/crash_log.hpp"
 
 namespace skiff::diagnostics {
 
@@ -14,9 +16,10 @@ struct WorkloadProblem {
   std::string resource;  // "pods"
   std::string ns;
   std::string name;
-  std::string reason;  // one word, such as CrashLoopBackOff
-  std::string what;    // a sentence that names the object and the cause
-  std::string advice;  // a command
+  std::string reason;                  // one word, such as CrashLoopBackOff
+  std::string what;                    // a sentence that names the object and the cause
+  std::string advice;                  // a command
+  std::optional<CrashLog> crash = {};  // of a container that has exited
 };
 
 // List responses. A null one could not be read.
@@ -43,8 +46,9 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
 // A Job retries its failed pods, and reports when it gives up.
 enum class FailedJobPods : std::uint8_t { skip, report };
 
-// Pods of one controller with the same problem are reported once. Pure.
-std::vector<WorkloadProblem> diagnose(const Workloads& workloads,
+// Pods of one controller with the same problem are reported once. `nodes` is a list or null.
+// Pure.
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads, const api::Value& nodes,
                                       FailedJobPods job_pods = FailedJobPods::skip);
 
 }  // namespace skiff::diagnostics

@@ -65,6 +65,8 @@ struct IdMappings {
   std::int64_t count = 0;      // 0: only the caller is mapped, as root
 };
 IdMappings find_id_mappings();
+// For mappings without a range: what is missing, and the command that adds it. Blocks.
+std::string subordinate_ids_remedy();
 
 struct InitProcess {
   pid_t pid = 0;

@@ -255,6 +255,7 @@ const flows = {
     await open("overview");
     await page.getByLabel("Namespace").selectOption("");
     await see("init container setup exited with code 3");
+    await page.locator(".problem pre", { hasText: /^no database$/ }).waitFor();
     const other = await browser.newPage();
     await other.goto(origin + "/" + (await page.locator(".problem", { hasText: "crash" }).getAttribute("href")));
     const line = other.locator(".logs .text span span", { hasText: "no database" }).first();
