@@ -17,12 +17,12 @@ hooks: [docs/site/hooks.py]
 theme:
   name: material
   font: false  # the theme would download its fonts
-  icon:
-    logo: material/sail-boat
+  logo: assets/icon.svg  # hooks.py adds the dashboard's
+  favicon: assets/icon.svg
   features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
   palette:
-  - {media: "(prefers-color-scheme: light)", scheme: default}
-  - {media: "(prefers-color-scheme: dark)", scheme: slate}
+  - {media: "(prefers-color-scheme: light)", scheme: default, primary: custom, accent: custom}
+  - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: custom, accent: custom}
 plugins:
 - offline
 - search:
@@ -42,6 +42,7 @@ markdown_extensions:
     slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 nav:
 - Home: README.md
+- Get skiff: installation.md
 - Tutorials:
   - tutorials/laptop.md
   - tutorials/edge.md

@@ -259,11 +259,15 @@ def main():
     parser.add_argument("binary", metavar="BINARY")
     parser.add_argument("target", metavar="DIRECTORY", type=pathlib.Path)
     parser.add_argument("--allow-outdated", action="store_true", help="do not check for updates of the libraries")
+    parser.add_argument("--image", action="store_true", help="write only the container image, to the file DIRECTORY")
     options = parser.parse_args()
     binary, target = pathlib.Path(options.binary).read_bytes(), options.target
     architecture = ARCHITECTURES.get(int.from_bytes(binary[18:20], "little"))
     if binary[:4] != b"\x7fELF" or architecture is None:
         sys.exit(f"{options.binary} is not an executable for {' or '.join(ARCHITECTURES.values())}")
+    if options.image:
+        target.write_bytes(container_image(project_version(), architecture, binary, 0))
+        return
     symbols = pathlib.Path(options.binary + ".debug").read_bytes()
     if b"skiff_page_asset0" not in symbols:
         sys.exit(

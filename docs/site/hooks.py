@@ -21,6 +21,7 @@ log = logging.getLogger("mkdocs.hooks")
 def on_files(files, config):
     for name in ROOT_PAGES:
         files.append(File.generated(config, name, abs_src_path=str(ROOT / name)))
+    files.append(File.generated(config, config.theme["logo"], abs_src_path=str(ROOT / "web/public/icon.svg")))
     [search] = [file for file in files if re.search(r"workers/search\.\w+\.min\.js$", file.src_uri)]
     worker = WORKER % json.dumps((ROOT / "docs/site/search.js").read_text() + ";" + search.content_string)
     files.append(File.generated(config, config.extra["polyfills"][0], content=worker))

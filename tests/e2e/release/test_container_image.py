@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -26,10 +27,6 @@ IMAGE = "localhost/skiff:0.1.0"
 RUN = "run --ulimit nofile=4096 --ulimit nproc=4096"  # the engines' defaults may exceed the limits of the test
 SERVICES, REGISTRY, DASHBOARD, INGRESS = 9880, 5005, 9800, 8080
 CANARY = "canary-7f3a91c4"
-WRITE_IMAGE = """import make, pathlib, sys
-binary = pathlib.Path(sys.argv[1]).read_bytes()
-architecture = make.ARCHITECTURES[int.from_bytes(binary[18:20], "little")]
-pathlib.Path(sys.argv[2]).write_bytes(make.container_image("0.1.0", architecture, binary, 0))"""
 
 
 def start_docker(home):
@@ -56,8 +53,8 @@ def engine():
         return run(*program, *shlex.split(line), *args, **options)
 
     engine.program, engine.busybox = program, home / "busybox.tar"
-    environment = {**os.environ, "SKIFF_GZIP_LEVEL": "0", "PYTHONPATH": str(ROOT / "packaging")}
-    run(sys.executable, "-c", WRITE_IMAGE, SKIFF, home / "skiff.tar", env=environment)
+    environment = {**os.environ, "SKIFF_GZIP_LEVEL": "0"}
+    run(sys.executable, ROOT / "packaging/make.py", "--image", SKIFF, home / "skiff.tar", env=environment)
     images.docker_archive(engine.busybox, BUSYBOX, ["sh"])
     for archive in home / "skiff.tar", engine.busybox:
         engine("load --input", archive)
@@ -266,3 +263,29 @@ def test_it_trusts_only_public_authorities(engine, api, tmp_path):
     engine("cp skiff:/etc/ssl/certs/ca-certificates.crt", tmp_path / "trusted")
     public = sh("cat /usr/share/ca-certificates/mozilla/*")
     assert set(text_of(tmp_path / "trusted").split()) == set(public.split())
+
+
+@pytest.mark.isolated
+def test_dev_run_starts_the_image_where_there_is_no_linux(engine, tmp_path):
+    """SKIFF_E2E_BASH may name the bash 3.2 of macOS."""
+    for name in "dev", "CMakeLists.txt":
+        shutil.copy(ROOT / name, tmp_path)
+    for name in "packaging", "configs":
+        (tmp_path / name).symlink_to(ROOT / name)
+    program = tmp_path / "engine"
+    limits = f'[ "$1" != create ] || set -- create {RUN.removeprefix("run ")} "${{@:2}}"'
+    program.write_text(f'#!/bin/bash\n{limits}\nexec {shlex.join(map(str, engine.program))} "$@"\n')
+    program.chmod(0o755)
+    variables = dict(OSTYPE="darwin24", SKIFF=SKIFF, SKIFF_CONTAINER_ENGINE=program, BROWSER="true", SKIFF_GZIP_LEVEL=0)
+    command = ["env", "--default-signal=INT", *(f"{name}={value}" for name, value in variables.items())]
+    sandbox.logs.append(tmp_path / "log")
+    with open(tmp_path / "log", "w") as log:
+        command += [os.environ.get("SKIFF_E2E_BASH", "bash"), tmp_path / "dev", "run"]
+        process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+    wait_for("the link", lambda: process.poll() is not None or "Ctrl-C" in text_of(tmp_path / "log"), 300, pause=1)
+    assert process.poll() is None
+    wait_for("the demo page", lambda: str(fetch(30080)).startswith("web-"))
+    assert fetch(DASHBOARD, "/api/v1/nodes") == 401
+    os.killpg(process.pid, signal.SIGINT)
+    process.wait(120)
+    assert not engine("ps --all --quiet").stdout and not engine("volume ls --quiet").stdout
