@@ -80,6 +80,12 @@ Result<void> list_manifests(const fs::path& directory, bool recursive,
   return {};
 }
 
+bool is_directory_without_manifests(const std::string& path, bool recursive) {
+  std::error_code ec;
+  std::vector<std::string> found;
+  return fs::is_directory(path, ec) && list_manifests(path, recursive, found) && found.empty();
+}
+
 std::vector<std::string> expand_pattern(const std::string& path) {
   std::error_code ec;
   if (fs::exists(path, ec) || ec) return {path};
@@ -238,6 +244,11 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   const Request& r = s->request;
   if (r.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(const auto selector, api::LabelSelector::parse(r.selector));
+  // Otherwise delete and diff would succeed on the wrong directory, or without a forgotten -R.
+  if (is_directory_without_manifests(r.files.front(), r.recursive)) {
+    co_return bad_request(
+        fmt::format("there are no .json, .yaml or .yml files in \"{}\"", r.files.front()));
+  }
   std::vector<Value> out;
   for (const std::string& source : r.files) {
     auto documents = co_await read_source(s, source);

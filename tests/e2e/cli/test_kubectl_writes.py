@@ -26,6 +26,7 @@ k delete cm -f a.yaml; k delete -f ""; k delete cm ..; k delete cm a -o yaml; k 
 k delete cm a --now --grace-period=5; k delete cm a --force --grace-period=5; k delete cm b --force
 k delete cm,deploy a web --ignore-not-found; k delete cm none b; k delete cm none --dry-run=client
 k delete -f - </dev/null; k delete -f a.yaml -l x=y; k apply -f - </dev/null; k delete clusterrole none
+mkdir -p e/f; cp a.yaml e/f; k diff -f e; k delete -f e; k delete -f e -f a.yaml; k delete -f a.yaml -f e
 k delete cm,configmaps -l app=a --dry-run=server; k patch cm --all -p '{"data":{"x":"1"}}'; k replace -f a.yaml -l x=y
 + k label cm none a b app=b; k annotate cm a x=1 x-
 k label cm a x=1 app-; k label cm b app=b; k label cm a 'y=no good' --dry-run=client; k label cm a "" ; k label cm a =
@@ -36,6 +37,7 @@ editing 'sed -i "s/replicas: 0/replicas: -1/" $1' deploy web; kept 'replicas: -1
 + editing 'other set image deploy/web web=new; sed -i "s/Policy: File/Policy: FallbackToLogsOnError/" $1' deploy web
 editing 'sed -i "s/replicas: -1/minReadySeconds: 7\n  replicas: 0/; t; s/replicas: 0/replicas: -1/" $1' deploy web; kept
 editing 'sed -i "s/key: old/key: [/" $1' cm a; editing 'sed -i "s/name: a/name: b/" $1' cm a; kept 'key: \['; kept 'name: b'
+editing 'sed -i "/^  namespace:/d; s/old/new/" $1' cm a; editing 'sed -i "s/^  namespace: .*/&x/" $1' cm b
 editing 'other delete cm a; sed -i s/old/new/ $1' cm a; kept
 editing 'sed -i s/old/new/ $1' cm a b; editing true cm a; editing false cm a; editing ': >$1' cm a; editing true cm ""
 + other get cm a -o yaml | k replace --force -f -

@@ -83,11 +83,15 @@ class EditSession {
     const PartialObjectMetadata view(edited);
     const auto original = std::ranges::find_if(originals_, [&](const Value& candidate) {
       const PartialObjectMetadata other(candidate);
-      return other.uid() == view.uid() && other.name() == view.name() && other.ns() == view.ns() &&
-             other.kind() == view.kind() && other.api_version() == view.api_version();
+      return other.uid() == view.uid() && other.name() == view.name() &&
+             (other.ns() == view.ns() || view.ns().empty()) && other.kind() == view.kind() &&
+             other.api_version() == view.api_version();
     });
     if (original == originals_.end() || resource_of(*session_, edited) == nullptr) {
       co_return bad_request("apiVersion, kind, name, namespace and uid cannot be edited");
+    }
+    if (const std::string ns = PartialObjectMetadata(*original).ns(); !ns.empty()) {
+      api::edit<PartialObjectMetadata>(edited).metadata().set_namespace(ns);
     }
     if (*original == edited) {
       print_result(*session_, edited, "skipped");
