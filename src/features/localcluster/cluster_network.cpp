@@ -67,10 +67,20 @@ IpAddress ClusterNetwork::address(int offset) const {
 }
 
 Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
+                               const cmdutil::LocalClusterSettings& settings,
                                const std::vector<std::string>& directories) {
   const int own = recorded_network(cluster.directory());
+  // The members of a Raft group find each other by their addresses.
+  const bool is_fixed = own != 0 && settings.servers() > 1;
   for (const ClusterNetwork& network : rank_networks(own, directories)) {
+    if (is_fixed && network.number != own) continue;
     SKIFF_TRY(UniqueFd lock, lock_network(network.number));
+    if (!lock && is_fixed) {
+      return unavailable(
+          fmt::format("failed to reserve {} for the cluster's servers: another local cluster has "
+                      "it; stop that one",
+                      network.range().to_string()));
+    }
     if (!lock) continue;
     if (network.number != own) {
       SKIFF_CHECK(files::write_private(cluster.file(kNetworkRecordFile),

@@ -45,6 +45,7 @@ struct ClusterNetwork {
 // Chooses the addresses of `cluster`, which stay its own while the result is open. `directories`
 // contain the other clusters. Blocks. Call it once, before the first fork.
 Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
+                               const cmdutil::LocalClusterSettings& settings,
                                const std::vector<std::string>& directories);
 
 // What claim_network() has chosen. A supervisor and the processes that it forks serve one cluster.

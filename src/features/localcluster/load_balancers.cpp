@@ -63,13 +63,14 @@ ClusterPort cluster_port_of(api::corev1::ServicePort port) {
 
 // A machine with a ready endpoint, or else with one that still serves (KEP-1669). A change would
 // break connections, so `current` is preferred.
-int machine_with_endpoint(const std::vector<client::ObjectPtr>& slices, int current) {
+int machine_with_endpoint(const cmdutil::LocalClusterSettings& settings,
+                          const std::vector<client::ObjectPtr>& slices, int current) {
   std::set<std::tuple<bool, bool, int>> ranked;
   for (const client::ObjectPtr& slice : slices) {
     for (const auto endpoint : EndpointSlice(slice->root()).endpoints()) {
       const auto state = endpoint.conditions();
       const bool ready = !state.has_ready() || state.ready();
-      const std::int64_t machine = cmdutil::node_number(endpoint.node_name());
+      const std::int64_t machine = settings.number_of_node(endpoint.node_name());
       if (machine < 1 || machine > kMaxMachines || !(ready || state.serving())) continue;
       ranked.emplace(!ready, machine != current, static_cast<int>(machine));
     }
@@ -84,11 +85,13 @@ api::NamespacedName service_of_slice(const api::Object& slice) {
 }  // namespace
 
 LoadBalancers::LoadBalancers(Env env, client::Client& client, InitClient& init_client,
-                             PortForwarder& forwarder, HostAccess access)
+                             PortForwarder& forwarder,
+                             const cmdutil::LocalClusterSettings& settings, HostAccess access)
     : env_(env),
       client_(client),
       init_client_(init_client),
       forwarder_(forwarder),
+      settings_(settings),
       access_(access),
       services_(env, client, client::ref_of<Service>()),
       slices_(env, client, client::ref_of<EndpointSlice>()),
@@ -185,7 +188,8 @@ void LoadBalancers::assign_addresses(const std::vector<ServicePtr>& services) {
 Result<void> LoadBalancers::route(Service service, Balancer& balancer) {
   int machine = 1;  // which runs as long as the cluster
   if (has_local_policy(service)) {
-    machine = machine_with_endpoint(slices_.by_index(kServiceNameLabel, service.key().to_string()),
+    machine = machine_with_endpoint(settings_,
+                                    slices_.by_index(kServiceNameLabel, service.key().to_string()),
                                     balancer.machine);
   }
   if (machine == balancer.machine) return {};

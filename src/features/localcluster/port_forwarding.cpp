@@ -40,6 +40,7 @@ struct PortForwarder::Listener {
     if (ipv6) ipv6->close();
   }
   void set_target(const PortTarget& next) {
+    if (target.kind == PortTarget::Kind::mapping) return;
     if (target != next) close_flows();
     target = next;
     if (ipv6) ipv6->set_target(next);
@@ -99,6 +100,8 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
     if (!sockets) return annotate(sockets.error(), "--publish " + published.to_string());
     forward(port, std::move(*sockets), target);
   }
+  settings_ = settings;
+  for (int node = 1; node <= settings.nodes; ++node) SKIFF_CHECK(open_mappings(node));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   const std::string ingress_ports = server::server_flag_value(options, "ingress-ports");
   ingress_enabled_ = !ingress_ports.empty() && !options.node.disabled("ingress");
@@ -162,26 +165,44 @@ void PortForwarder::follow_ingress_proxy(const api::Value& node) {
 }
 
 // Ingresses and Gateways show the node's loopback address, with the numbers that their ports have
-// on localhost. Their own numbers work too if this user may listen on them.
+// on localhost, if any. Their own numbers work too if this user may listen on them.
 void PortForwarder::relay_proxy_ports() {
   auto previous = std::exchange(proxy_relays_, {});
   if (loopback_address_.empty()) return;
-  const auto is_unused = [this](std::uint16_t number) {
-    return std::ranges::none_of(listeners_, [&](const auto& entry) {
-      return proxy_ports_.contains(entry.first) && entry.second->host_port == number;
-    });
+  const auto open = [&](ClusterPort port, std::uint16_t number) {
+    const auto has_number = [&](const auto& entry) { return entry.first.second == number; };
+    if (std::ranges::any_of(proxy_relays_, has_number)) return false;
+    if (proxy_relays_.insert(previous.extract({port, number})).inserted) return true;
+    std::erase_if(previous, has_number);
+    const PortTarget target{PortTarget::Kind::ingress, "", machine_address(1), port.number};
+    auto opened = open_relay(loopback_address_, {number, false}, target);
+    if (opened) proxy_relays_[{port, number}] = std::move(*opened);
+    return static_cast<bool>(opened);
   };
   for (const auto& [port, listener] : listeners_) {
-    if (!proxy_ports_.contains(port)) continue;
-    for (const std::uint16_t number : {listener->host_port, port.number}) {
-      std::unique_ptr<Relay>& relay = proxy_relays_[{port, number}];
-      if (!relay) relay = std::move(previous[{port, number}]);
-      if (relay || (number != listener->host_port && !is_unused(number))) continue;
-      const PortTarget target{PortTarget::Kind::ingress, "", machine_address(1), port.number};
-      if (auto opened = open_relay(loopback_address_, {number, false}, target))
-        relay = std::move(*opened);
-    }
+    if (proxy_ports_.contains(port)) open(port, listener->host_port);
   }
+  for (const ClusterPort port : proxy_ports_) {
+    if (open(port, port.number) || listeners_.contains(port) || port.number == UINT16_MAX) continue;
+    open(port, static_cast<std::uint16_t>(next_host_port(port.number)));
+  }
+}
+
+Result<void> PortForwarder::open_mappings(int node) {
+  for (const cmdutil::PortMapping& mapping : settings_.of_node(node).ports) {
+    const ClusterPort port{mapping.port, mapping.udp};
+    const PortTarget target{PortTarget::Kind::mapping,
+                            fmt::format("{}:{}", settings_.name_of_node(node), port.number),
+                            machine_address(node), port.number};
+    SKIFF_TRY(HostSockets sockets, mapping.host == 0
+                                       ? host_ports_.open(mapping.address, port, target.name)
+                                       : open_host_port(mapping.address, {mapping.host, port.udp}));
+    add_target(owners_[""].plan, port, target);
+    forward(port, std::move(sockets), target);
+    Listener& added = *std::prev(listeners_.upper_bound(port))->second;
+    added.address = fmt::format("{}:{}", mapping.address, added.host_port);
+  }
+  return {};
 }
 
 std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
@@ -197,7 +218,7 @@ std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) 
   return at;
 }
 
-void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
+void PortForwarder::watch(client::Client& client, const cmdutil::LocalClusterSettings& settings) {
   if (informers_.empty()) {
     tasks_.spawn("node annotation", annotate_node(&client));
     events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");
@@ -208,8 +229,8 @@ void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
     if (ingress_enabled_) add_informer(client, gateways, "", ports_of_gateway);
   }
   // One watch per node leaves out the pods of simulated nodes, which can be very many.
-  while (watched_nodes_ < nodes) {
-    const std::string selector = "spec.nodeName=" + cmdutil::node_name(++watched_nodes_);
+  while (watched_nodes_ < settings.nodes) {
+    const std::string selector = "spec.nodeName=" + settings.name_of_node(++watched_nodes_);
     add_informer(client, client::resources::kPods, selector, ports_of_pod);
   }
 }
@@ -250,7 +271,7 @@ void PortForwarder::reconcile() {
   });
   for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
-    if (listeners_.contains(port)) continue;
+    if (listeners_.contains(port) || settings_.conventions.only_mapped_ports) continue;
     if (auto sockets = host_ports_.open(address_, port, fmt::to_string(port.number))) {
       forward(port, std::move(*sockets), target);
     } else {
@@ -268,7 +289,7 @@ void PortForwarder::reconcile() {
 
 void PortForwarder::record_events() {
   for (auto& [uid, owner] : owners_) {
-    if (!owner.object) continue;
+    if (!owner.object || settings_.conventions.only_mapped_ports) continue;
     auto earlier = std::exchange(owner.announced, {});
     for (const auto& [port, target] : owner.plan) {
       const std::string name = fmt::format("Port {}{}", port.number, port.udp ? "/UDP" : "/TCP");
@@ -311,6 +332,12 @@ api::Value PortForwarder::node_annotations() const {
       if (port == ClusterPort{number, false}) ports.set(name, host_port);
     }
   }
+  for (const auto& [numbers, relay] : proxy_relays_) {
+    for (const auto& [name, number] : ingress_ports_) {
+      if (numbers.first.number == number && !listeners_.contains(numbers.first))
+        ports.set(name, std::int64_t{numbers.second});
+    }
+  }
   return api::Value::object({{wellknown::kForwardedPorts, api::to_json(ports)},
                              {wellknown::kForwardedTargets, api::to_json(targets)}});
 }
@@ -321,7 +348,7 @@ void PortForwarder::annotate_again() {
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {
-  const client::Ref node = client::resources::kNodes.at("", cmdutil::node_name(1));
+  const client::Ref node = client::resources::kNodes.at("", settings_.name_of_node(1));
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   for (Backoff backoff(20ms, 2s); !stopping_;) {

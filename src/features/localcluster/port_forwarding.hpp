@@ -47,7 +47,7 @@ class PortForwarder {
                      std::string service_proxy_address);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
-  void watch(client::Client& client, std::int64_t nodes);
+  void watch(client::Client& client, const cmdutil::LocalClusterSettings& settings);
   // Forwards a port of one of the cluster's own loopback addresses, which is neither recorded nor
   // listed.
   Result<std::unique_ptr<Relay>> open_relay(const std::string& address, ClusterPort on_host,
@@ -73,6 +73,7 @@ class PortForwarder {
   void forward(ClusterPort port, HostSockets sockets, const PortTarget& target);
   ListenerPtr listen(ClusterPort port, HostSockets sockets, const PortTarget& target);
   void relay_proxy_ports();
+  Result<void> open_mappings(int node);
   void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
@@ -93,6 +94,7 @@ class PortForwarder {
   std::string address_;
   std::string file_;
   std::string service_proxy_address_;
+  cmdutil::LocalClusterSettings settings_;  // those of start()
   bool stopping_ = false;
   bool ingress_enabled_ = false;
   std::int64_t watched_nodes_ = 0;
