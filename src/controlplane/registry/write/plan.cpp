@@ -318,8 +318,8 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
   return {};
 }
 
-store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last) {
-  Encoded encoded = encode(last, managed_fields_of(item));
+store::Op erase_op(const api::Resource& resource, const store::Item& item) {
+  Encoded encoded = without_revision(item.value);
   store::Op op;
   op.type = store::Op::Type::erase;
   op.key = item.key;

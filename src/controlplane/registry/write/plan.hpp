@@ -153,7 +153,8 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
                  std::string_view spec = {});
 // An internal update of `item` to `doc`, which assigns no field ownership.
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
-store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
+// Watchers see `item` as it is, with the revision of its removal.
+store::Op erase_op(const api::Resource& resource, const store::Item& item);
 
 // Returns {"kind":"Status","status":"Success"}, for subresources without another response.
 ItemPtr success_status(const Target& target, const ItemPtr& item);

@@ -40,9 +40,8 @@ Result<void> to_storage(const Target& target, Plan& plan) {
   if (!plan.op) return {};
   if (plan.removed) {
     // Watchers of other versions must not lose what the request's version lacks.
-    plan.response = uncommitted_item(*plan.op);
-    const ItemPtr last = with_current_schema(served, plan.stored);
-    plan.op = erase_op(served, *last, object_of(last)->root());
+    if (!plan.response) plan.response = uncommitted_item(*plan.op);
+    plan.op = erase_op(served, *with_current_schema(served, plan.stored));
     return {};
   }
   if (!changes_version(served, plan)) return {};

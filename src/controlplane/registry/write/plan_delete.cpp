@@ -147,7 +147,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
     defer_deletion(call, std::move(doc), plan);
     return {};
   }
-  plan.op = erase_op(call.resource, *plan.replaces, doc);
+  plan.op = erase_op(call.resource, *plan.replaces);
   plan.removed = true;
   plan.document = std::move(doc);
   return {};

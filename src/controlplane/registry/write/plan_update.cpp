@@ -360,7 +360,10 @@ Result<void> replace(Call& call, Plan& plan) {
                                  !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
                                 metadata.deletion_grace_period_seconds() != 0;
   if (metadata.has_deletion_timestamp() && !deletion_blocked) {
-    plan.op = erase_op(call.resource, item, doc);
+    // Only the writer sees these changes, because they are never stored.
+    plan.response = uncommitted_item(
+        put_op(call.resource, item.key, doc, managed_fields_after(plan), item.modified));
+    plan.op = erase_op(call.resource, item);
     plan.removed = true;
     return {};
   }

@@ -45,7 +45,8 @@ Task<Result<Written>> write_result(Core* core, const Target* target, const Plan*
     // In-process clients wait until their caches have reached the revision of a deletion.
     item = item ? make_item(item->key, with_revision(response->value, item->modified),
                             item->created, item->modified)
-                : served_item(served, response);
+                : response;
+    item = served_item(served, item);
   } else {
     if (!item) item = uncommitted_item(*plan->op);
     if (served.custom) {

@@ -1,0 +1,32 @@
+"""The rules of upstream's generic registry, request handlers and REST strategies. With --upstream, the same checks run
+against kube-apiserver."""
+import pytest
+
+CORE = "/api/v1/namespaces/default/"
+CONTAINERS = [{"name": "a", "image": "a"}]
+
+
+def events_until_deleted(admin, kind, first):
+    """Returns the types and the objects of the events that follow the version `first` of an object."""
+    metadata, types, versions = first["metadata"], [], []
+    query = {"resourceVersion": metadata["resourceVersion"], "fieldSelector": "metadata.name=" + metadata["name"]}
+    for event in admin.watch(kind, **query):
+        types.append(event["type"])
+        versions.append(event["object"])
+        if event["type"] == "DELETED":
+            break
+    return types, versions
+
+
+def test_the_event_of_a_removal_has_the_stored_object(admin):
+    admin.post(CORE + "configmaps", "held", metadata={"finalizers": ["a.io/b"]}, data={"a": "stored"})
+    marked = admin.expect(200, "DELETE", CORE + "configmaps/held")
+    last = admin.expect(200, "PATCH", CORE + "configmaps/held", {"metadata": {"finalizers": None}, "data": {"a": "new"}})
+    assert (last["data"], last["metadata"].get("finalizers")) == ({"a": "new"}, None)
+    types, (seen,) = events_until_deleted(admin, "configmap", marked)
+    assert (types, seen["data"], seen["metadata"]["finalizers"]) == (["DELETED"], {"a": "stored"}, ["a.io/b"])
+
+    orphaning = admin.post(CORE + "configmaps", "orphaning", metadata={"finalizers": ["orphan"]})
+    admin.expect(200, "DELETE", CORE + "configmaps/orphaning?propagationPolicy=Background")
+    types, (seen,) = events_until_deleted(admin, "configmap", orphaning)
+    assert (types, seen["metadata"]["finalizers"]) == (["DELETED"], ["orphan"])
