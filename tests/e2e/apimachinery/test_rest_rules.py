@@ -30,3 +30,12 @@ def test_the_event_of_a_removal_has_the_stored_object(admin):
     admin.expect(200, "DELETE", CORE + "configmaps/orphaning?propagationPolicy=Background")
     types, (seen,) = events_until_deleted(admin, "configmap", orphaning)
     assert (types, seen["metadata"]["finalizers"]) == (["DELETED"], ["orphan"])
+
+
+def test_an_object_is_stored_without_managed_fields_that_do_not_fit(admin, either):
+    keys = either(4000, 8000)  # for etcd's limit, and for skiff's
+    data = {f"{number:0240}": "" for number in range(keys)}
+    assert "managedFields" not in admin.post(CORE + "configmaps", "large", data=data)["metadata"]
+    applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}, "data": data}
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    admin.expect(either(500, 413), "PATCH", CORE + "configmaps/applied?fieldManager=a", applied, headers)

@@ -310,8 +310,9 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
     const std::string_view spec = same_spec ? scan::find(plan.decoded->json(), {"spec"}) : "";
     // Later updates copy the document, so it must stay well below their limit.
     if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
-    op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect,
-                spec);
+    const std::string_view managed_fields =
+        plan.was_too_large ? std::string_view() : managed_fields_after(plan);
+    op = put_op(call.resource, std::move(key), plan.document, managed_fields, expect, spec);
   }));
   if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
   plan.op = std::move(op);

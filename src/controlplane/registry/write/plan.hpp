@@ -17,6 +17,8 @@ using Write = Registry::Write;
 
 struct Plan {
   std::size_t work_bytes = 0;  // size_of_work()
+  // The store has refused an earlier attempt for its size, so this one leaves out what it can.
+  bool was_too_large = false;
 
   // Only for a custom object.
   ItemPtr stored;  // `replaces` as the store has it

@@ -92,6 +92,9 @@ Error to_api_error(const Core& core, const api::Resource& served, const Plan& pl
 // The store may have rejected a plan that was made from outdated objects. The local copy has caught
 // up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const Write& write, const Plan& plan, const Error& error) {
+  // As upstream, only an apply needs its managedFields to fit.
+  if (error.code == Code::too_large)
+    return !plan.was_too_large && write.patch_type != api::PatchType::apply;
   if (error.code != Code::already_exists) return store::is_rejection(error);
   return plan.name_suffix || write.type != Write::Type::create;
 }
@@ -108,6 +111,7 @@ bool needs_barrier_first(const Write& write, const WriteContext& context) {
 struct WriteProgress {
   // The local copy has every write that was acknowledged before this one began.
   bool current = false;
+  bool too_large = false;  // see Plan::was_too_large
   std::vector<const AdmissionPlugin*> prepared;
 };
 
@@ -199,6 +203,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
     Plan plan;
+    plan.was_too_large = progress.too_large;
     Result<void> planned;
     try {
       planned = co_await make_plan(core, &write, &context, &plan, &lock);
@@ -220,7 +225,11 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
         co_return to_api_error(*core, *write.target.resource, plan, key, committed.error());
       }
       lock.reset();
-      progress.current = true;  // the store reports a conflict only when its cause is visible
+      if (committed.error().code == Code::too_large) {
+        progress.too_large = true;
+      } else {
+        progress.current = true;  // the store reports a conflict only when its cause is visible
+      }
       if (attempt >= kImmediateAttempts) {
         co_await core->env.clock->sleep_for(kConflictDelay * (attempt / kImmediateAttempts));
       }
