@@ -39,3 +39,27 @@ def test_an_object_is_stored_without_managed_fields_that_do_not_fit(admin, eithe
     applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}, "data": data}
     headers = {"Content-Type": "application/apply-patch+yaml"}
     admin.expect(either(500, 413), "PATCH", CORE + "configmaps/applied?fieldManager=a", applied, headers)
+
+
+@pytest.mark.parametrize(
+    "name, node, phase, queries",
+    [
+        ("unscheduled", "", "Pending", [""]),
+        ("failed", "a", "Failed", [""]),
+        ("forced", "a", "Running", ["gracePeriodSeconds=0"]),
+        ("stopped", "a", "Running", ["gracePeriodSeconds=30", "gracePeriodSeconds=0"]),
+    ],
+)
+def test_a_pod_is_seen_terminating_before_it_is_gone(admin, name, node, phase, queries):
+    admin.post(CORE + "pods", name, spec={"nodeName": node, "containers": CONTAINERS})
+    path = f"{CORE}pods/{name}"
+    first = admin.expect(200, "PATCH", path + "/status", {"status": {"phase": phase}})
+    assert admin.expect(200, "DELETE", f"{path}?dryRun=All&{queries[0]}")["metadata"]["deletionTimestamp"]
+    for query in queries:
+        last = admin.expect(200, "DELETE", f"{path}?{query}")
+    admin.expect(404, "GET", path)
+    types, pods = events_until_deleted(admin, "pod", first)
+    assert types == ["MODIFIED"] * len(queries) + ["DELETED"]
+    assert all(pod["metadata"]["deletionTimestamp"] for pod in pods)
+    assert pods[-2]["metadata"]["deletionGracePeriodSeconds"] == 0
+    assert pods[-1] == last

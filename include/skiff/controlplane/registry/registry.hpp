@@ -237,7 +237,8 @@ class Registry {
   Task<Result<Value>> admit_unstored(Operation operation, Target target, Value object,
                                      WriteContext context);
 
-  // Writes. One whose caller is cancelled takes effect whole or not at all.
+  // Writes. One whose caller is cancelled takes effect whole or not at all, except that a pod's
+  // deletion may stop after the pod was marked.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);
   Task<Result<Written>> update(Target target, Value object, WriteContext context);
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,

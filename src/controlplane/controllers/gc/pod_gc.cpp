@@ -64,7 +64,10 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current)
   if (limit_ > 0 && finished_.size() > limit_) enqueue(kFinishedPodsKey);
   const auto& node = current->spec().node_name();
   if (node.empty()) {
-    if (current->deleting()) enqueue(current->key());
+    if (!current->deleting()) return;
+    // Without finalizers, the request that has marked the pod removes it, unless its server fails.
+    if (current->metadata().finalizers().empty()) return enqueue(current->key(), kNodeGracePeriod);
+    enqueue(current->key());
     return;
   }
   const auto known = nodes_.get("", node);

@@ -428,6 +428,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
 }
 
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  if (plan.admitted) return {};
   // A request for a token writes nothing, and has to be permitted all the same.
   const bool unchanged = !plan.op && plan.operation != Operation::create;
   plan.validation.only_hooks = unchanged || context.bootstrap;

@@ -20,6 +20,7 @@ struct Plan {
   // The store has refused an earlier attempt for its size, so this one leaves out what it can.
   bool was_too_large = false;
 
+  bool admitted = false;  // the write continues one that has passed admission
   // Only for a custom object.
   ItemPtr stored;  // `replaces` as the store has it
   Conversions conversions;
@@ -57,6 +58,9 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
+  // If set, `op` is a step of a pod's deletion that upstream's watchers see by itself. Once it is
+  // committed, the pod is deleted again with these options.
+  std::optional<DeleteOptions> continuation;
   ValidationProgress validation;
   Dependencies dependencies;
 };
@@ -146,6 +150,9 @@ Result<void> replace(Call& call, Plan& plan);
 // Fails if `doc` names another resourceVersion or UID than `old` has.
 Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
                                         const Value& old);
+// Fails with conflict unless the object is the one that `options` name.
+Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& options,
+                                        api::metav1::ObjectMeta metadata);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

@@ -39,26 +39,6 @@ void bump_generation(api::Editor<api::metav1::ObjectMeta> metadata) {
   if (const std::int64_t g = metadata.view().generation(); g > 0) metadata.set_generation(g + 1);
 }
 
-Result<void> check_preconditions(const Call& call, const DeleteOptions& options,
-                                 api::metav1::ObjectMeta metadata) {
-  const auto& name = metadata.name();
-  const auto& uid = metadata.uid();
-  const auto& revision = metadata.resource_version();
-  if (!options.uid.empty() && options.uid != uid) {
-    return errors::conflict(call.resource, name,
-                            "the UID in the precondition (" + options.uid +
-                                ") does not match the UID in record (" + uid +
-                                "). The object might have been deleted and then recreated");
-  }
-  if (!options.resource_version.empty() && options.resource_version != revision) {
-    return errors::conflict(call.resource, name,
-                            "the ResourceVersion in the precondition (" + options.resource_version +
-                                ") does not match the ResourceVersion in record (" + revision +
-                                "). The object might have been modified");
-  }
-  return {};
-}
-
 enum class Graceful : std::uint8_t { no, pending, updated };
 
 // Starts or shortens the grace period.
@@ -70,8 +50,8 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
   // Only 0 deletes an object without waiting for it to stop.
   if (requested && *requested < 0) requested = 1;
   if (metadata.view().has_deletion_timestamp()) {
-    if (!metadata.view().has_deletion_grace_period_seconds()) return Graceful::no;
     const std::int64_t current = metadata.view().deletion_grace_period_seconds();
+    if (current == 0) return Graceful::no;
     // The grace period of a deletion in progress can only be shortened.
     if (!requested || *requested >= current) return Graceful::pending;
     const auto deadline = parse_time(metadata.view().deletion_timestamp());
@@ -125,9 +105,29 @@ bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& d
 
 }  // namespace
 
+Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& options,
+                                        api::metav1::ObjectMeta metadata) {
+  const auto& name = metadata.name();
+  const auto& uid = metadata.uid();
+  const auto& revision = metadata.resource_version();
+  if (!options.uid.empty() && options.uid != uid) {
+    return errors::conflict(call.resource, name,
+                            "the UID in the precondition (" + options.uid +
+                                ") does not match the UID in record (" + uid +
+                                "). The object might have been deleted and then recreated");
+  }
+  if (!options.resource_version.empty() && options.resource_version != revision) {
+    return errors::conflict(call.resource, name,
+                            "the ResourceVersion in the precondition (" + options.resource_version +
+                                ") does not match the ResourceVersion in record (" + revision +
+                                "). The object might have been modified");
+  }
+  return {};
+}
+
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
-  SKIFF_CHECK(check_preconditions(call, options, api::object_meta(doc)));
+  SKIFF_CHECK(check_delete_preconditions(call, options, api::object_meta(doc)));
   if (strategy.check_delete) SKIFF_CHECK(strategy.check_delete(call, doc));
   if (strategy.on_delete && !api::object_meta(doc).has_deletion_timestamp()) {
     strategy.on_delete(call, doc);
@@ -147,8 +147,14 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
     defer_deletion(call, std::move(doc), plan);
     return {};
   }
-  plan.op = erase_op(call.resource, *plan.replaces);
   plan.removed = true;
+  if (graceful == Graceful::updated && !plan.was_too_large) {
+    // Controllers expect to see every pod terminating before it is gone.
+    plan.continuation = DeleteOptions{.uid = metadata.uid()};
+    defer_deletion(call, std::move(doc), plan);
+    return {};
+  }
+  plan.op = erase_op(call.resource, *plan.replaces);
   plan.document = std::move(doc);
   return {};
 }

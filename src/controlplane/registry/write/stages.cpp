@@ -145,7 +145,7 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
-  plan->validation.with_hooks = needs_external_admission(*core, *write);
+  plan->validation.with_hooks = !plan->admitted && needs_external_admission(*core, *write);
   if (target.resource->custom && write->type != Write::Type::create) {
     SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
   }

@@ -179,6 +179,23 @@ void schedule_expiry(Core& core, const Target& target, const Plan& plan, const s
   core.expiry.schedule(item, core.options.event_ttl);
 }
 
+// Runs plan->continuation for the committed `item`, and returns the result of the whole request.
+Task<Result<Written>> continue_deletion(Core* core, const Target* target, const Plan* plan,
+                                        WriteContext context, ItemPtr item) {
+  Write rest{{.type = Write::Type::remove, .delete_options = *plan->continuation}, *target};
+  rest.target.subresource.clear();
+  context.recheck_access = nullptr;
+  const auto deleted =
+      co_await write_one(core, std::move(rest), std::move(context), Origin::continuation);
+  if (deleted) co_return co_await write_result(core, target, plan, deleted->item);
+  // Another writer may have removed the object first.
+  const auto current = core->store.get(item->key);
+  const bool gone =
+      current ? (*current)->created != item->created : current.error().code == Code::not_found;
+  if (!gone) co_return deleted.error();
+  co_return co_await write_result(core, target, plan, std::move(item));
+}
+
 }  // namespace
 
 Result<void> check_quorum(const Core& core) {
@@ -190,7 +207,7 @@ Result<void> check_quorum(const Core& core) {
                std::move(details)};
 }
 
-Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
+Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, Origin origin) {
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
   WriteProgress progress{.current = !core->store.may_lag()};
@@ -203,6 +220,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
     Plan plan;
+    plan.admitted = origin == Origin::continuation;
     plan.was_too_large = progress.too_large;
     Result<void> planned;
     try {
@@ -219,6 +237,8 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       if (committed) {
         schedule_expiry(*core, write.target, plan, **committed);
         lock.reset();
+        if (plan.continuation)
+          co_return co_await continue_deletion(core, &write.target, &plan, context, *committed);
         co_return co_await write_result(core, &write.target, &plan, *committed);
       }
       if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {

@@ -5,8 +5,12 @@
 
 namespace skiff::registry {
 
+// A continuation is the rest of a request that was admitted; see Plan::continuation.
+enum class Origin : std::uint8_t { request, continuation };
+
 // Plans a transaction, commits it, and starts again after a conflict.
-Task<Result<Written>> write_one(Core* core, Write write, WriteContext context);
+Task<Result<Written>> write_one(Core* core, Write write, WriteContext context,
+                                Origin origin = Origin::request);
 
 // These call write_one() for each object.
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
