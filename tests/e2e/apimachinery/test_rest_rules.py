@@ -63,3 +63,13 @@ def test_a_pod_is_seen_terminating_before_it_is_gone(admin, name, node, phase, q
     assert all(pod["metadata"]["deletionTimestamp"] for pod in pods)
     assert pods[-2]["metadata"]["deletionGracePeriodSeconds"] == 0
     assert pods[-1] == last
+
+
+def test_an_eviction_sets_its_condition_first(admin):
+    first = admin.post(CORE + "pods", "evicted", spec={"containers": CONTAINERS})
+    options = {"preconditions": {"resourceVersion": first["metadata"]["resourceVersion"]}}
+    admin.post(CORE + "pods/evicted/eviction", "evicted", apiVersion="policy/v1", kind="Eviction", deleteOptions=options)
+    types, pods = events_until_deleted(admin, "pod", first)
+    assert types == ["MODIFIED", "MODIFIED", "DELETED"]
+    assert [one["type"] for one in pods[0]["status"]["conditions"]] == ["DisruptionTarget"]
+    assert ["deletionTimestamp" in pod["metadata"] for pod in pods] == [False, True, True]

@@ -235,7 +235,16 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Target pod_target = write.target;
   pod_target.subresource.clear();
   Call deletion{call.core, pod_target, pods_resource(), call.context, call.dependencies};
-  SKIFF_CHECK(finish_deletion(deletion, std::move(doc), options, plan));
+  if (plan.dry_run || plan.was_too_large || doc == object_of(plan.replaces)->root()) {
+    SKIFF_CHECK(finish_deletion(deletion, std::move(doc), options, plan));
+  } else {
+    // Watchers see the condition before the deletion, which then applies to this very pod.
+    SKIFF_CHECK(check_delete_preconditions(deletion, options, api::object_meta(doc)));
+    plan.op = put_op(pods_resource(), *plan.replaces, doc);
+    plan.continuation = options;
+    plan.continuation->uid = api::object_meta(doc).uid();
+    plan.continuation->resource_version.clear();
+  }
   plan.document = std::move(eviction);
   plan.created = true;
   plan.render = success_status;
