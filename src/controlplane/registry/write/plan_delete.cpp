@@ -55,9 +55,14 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
     // The grace period of a deletion in progress can only be shortened.
     if (!requested || *requested >= current) return Graceful::pending;
     const auto deadline = parse_time(metadata.view().deletion_timestamp());
-    const std::int64_t seconds = *requested;
+    std::int64_t seconds = *requested;
     const auto shift = clamped_seconds(seconds) - clamped_seconds(current);
-    if (deadline) metadata.set_deletion_timestamp(format_time(*deadline + shift));
+    if (deadline && *deadline + shift < call.core.env.clock->wall()) {
+      metadata.set_deletion_timestamp(call.core.now());
+      seconds = std::min<std::int64_t>(seconds, 1);
+    } else if (deadline) {
+      metadata.set_deletion_timestamp(format_time(*deadline + shift));
+    }
     metadata.set_deletion_grace_period_seconds(seconds);
     return Graceful::updated;
   }
