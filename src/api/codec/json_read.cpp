@@ -6,6 +6,7 @@
 #include "codec/json_reader.hpp"
 #include "field_reports.hpp"
 #include "same_name.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -316,6 +317,23 @@ bool is_utf8(std::string_view text) noexcept {
     p += n;
   }
   return true;
+}
+
+std::string replace_invalid_utf8(std::string_view text) {
+  std::string out;
+  const char* p = text.data();
+  const char* end = p + text.size();
+  while (p != end) {
+    const std::size_t n = utf8_length(p, end);
+    if (n == 0) {
+      out += kReplacementCharacter;
+      ++p;
+    } else {
+      out.append(p, n);
+      p += n;
+    }
+  }
+  return out;
 }
 
 Result<Value> parse_json(std::string_view text, ParseLimits limits,

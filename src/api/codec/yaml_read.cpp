@@ -11,6 +11,7 @@
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "field_reports.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -31,23 +32,6 @@ std::size_t expansion_cost(const Value& v) {
   for (const Value& child : v.items()) sum += expansion_cost(child);
   for (const Member& m : v.members()) sum += expansion_cost(m.value) + m.name.size() / 32;
   return sum;
-}
-
-std::string replace_invalid_utf8(std::string text) {
-  std::string out;
-  const char* p = text.data();
-  const char* end = p + text.size();
-  while (p != end) {
-    const std::size_t n = utf8_length(p, end);
-    if (n == 0) {
-      append_utf8(out, 0xFFFD);
-      ++p;
-    } else {
-      out.append(p, n);
-      p += n;
-    }
-  }
-  return out;
 }
 
 class Reader {
@@ -202,7 +186,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   if (kind == "binary") {
     auto bytes = base64_decode(text);
     if (!bytes) return error(event, "!!binary value contains invalid base64 data");
-    return YamlScalar{YamlTag::string, replace_invalid_utf8(std::move(*bytes))};
+    return YamlScalar{YamlTag::string, replace_invalid_utf8(*bytes)};
   }
   if (kind != "bool" && kind != "int" && kind != "float" && kind != "null" && kind != "timestamp") {
     return YamlScalar{YamlTag::string, text};

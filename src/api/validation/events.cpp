@@ -1,10 +1,23 @@
 // Validates Events. A write through events.k8s.io is checked in both versions.
 #include "skiff/api/views/events.hpp"
 
+#include "skiff/api/utf8.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
+
+// Clients cut a message to its limit, also inside a character. The replacement of each remaining
+// byte must not make it too long.
+std::size_t bytes_added_by_replacement(std::string_view message) {
+  constexpr std::size_t kMaxCutBytes = 3;
+  std::size_t count = 0;
+  for (std::size_t at = 0; count < kMaxCutBytes; ++count, ++at) {
+    at = message.find(kReplacementCharacter, at);
+    if (at == std::string_view::npos) break;
+  }
+  return count * (kReplacementCharacter.size() - 1);
+}
 
 void check_core_event(const Subject& s) {
   constexpr std::size_t kMaxShortText = 128, kMaxMessage = 1024;
@@ -30,7 +43,8 @@ void check_core_event(const Subject& s) {
   check_short_text("reportingInstance", event.reporting_instance());
   check_short_text("action", event.action());
   check_short_text("reason", event.reason());
-  check_max_bytes(s.errors, "message", event.message(), kMaxMessage);
+  check_max_bytes(s.errors, "message", event.message(),
+                  kMaxMessage + bytes_added_by_replacement(event.message()));
 }
 
 void check_new_event(FieldErrors& errors, eventsv1::Event event) {

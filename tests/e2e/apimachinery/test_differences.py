@@ -42,7 +42,12 @@ def test_values_that_would_change_are_refused(admin, either):
     admin.post(admin.path("leases"), "a")
     lease = admin.path("lease", "a")
     admin.expect(either(200, 422), "PATCH", lease, {"spec": {"leaseTransitions": 2**32 + 1}}, headers=STRATEGIC)
-    admin.expect(either(201, 400), "POST", CORE + "configmaps", b'{"metadata":{"name":"b"},"data":{"a":"\xff"}}')
+
+
+def test_invalid_utf8_is_replaced(admin):
+    body = b'{"metadata":{"name":"b"},"data":{"a":"\xe2\x82!"}}'
+    assert admin.expect(201, "POST", CORE + "configmaps", body)["data"] == {"a": "\ufffd\ufffd!"}
+    assert admin.expect(200, "PATCH", CORE + "configmaps/b", b'{"data":{"a":"\xff"}}')["data"] == {"a": "\ufffd"}
 
 
 def test_a_directive_in_a_new_map_is_applied(admin, either):

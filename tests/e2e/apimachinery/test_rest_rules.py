@@ -1,5 +1,7 @@
 """The rules of upstream's generic registry, request handlers and REST strategies. With --upstream, the same checks run
 against kube-apiserver."""
+import base64
+
 import pytest
 
 CORE = "/api/v1/namespaces/default/"
@@ -73,3 +75,30 @@ def test_an_eviction_sets_its_condition_first(admin):
     assert types == ["MODIFIED", "MODIFIED", "DELETED"]
     assert [one["type"] for one in pods[0]["status"]["conditions"]] == ["DisruptionTarget"]
     assert ["deletionTimestamp" in pod["metadata"] for pod in pods] == [False, True, True]
+
+
+def message(*fields):
+    """Encodes pairs of a field number and bytes as protobuf."""
+
+    def varint(number):
+        return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+    return b"".join(varint(number << 3 | 2) + varint(len(value)) + value for number, value in fields)
+
+
+def post_protobuf(admin, collection, kind, *fields):
+    metadata = message((1, b"binary"))
+    body = b"k8s\0" + message((1, message((1, b"v1"), (2, kind))), (2, message((1, metadata), *fields)))
+    return admin.expect(201, "POST", CORE + collection, body, {"Content-Type": "application/vnd.kubernetes.protobuf"})
+
+
+def test_protobuf_strings_may_have_any_bytes(admin):
+    values = {"binary": bytes(range(256)), "text": b"a"}
+    entries = [(4, message((1, key.encode()), (2, value))) for key, value in values.items()]
+    secret = post_protobuf(admin, "secrets", b"Secret", (2, message((1, b"binary"), (2, b"old"))), *entries)
+    assert {key: base64.b64decode(value) for key, value in secret["data"].items()} == values
+
+    cut = b"a" * 1022 + "\u20ac".encode()[:2]  # as long as a message may be
+    texts = [(3, b"Reason"), (4, cut), (12, b"Action"), (14, b"a.io/b"), (15, b"instance")]
+    event = post_protobuf(admin, "events", b"Event", (10, b"\x08\x01"), *texts)
+    assert event["message"] == "a" * 1022 + "\ufffd" * 2

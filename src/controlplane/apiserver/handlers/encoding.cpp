@@ -2,6 +2,7 @@
 
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
 
@@ -59,6 +60,13 @@ Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat for
   return encode_objects(c, std::move(format), std::move(listing), bytes);
 }
 
+Result<api::Value> parse_json_body(std::string_view body, std::vector<std::string>* duplicates) {
+  auto parsed = api::parse_json(body, {}, duplicates);
+  if (parsed || parsed.error().code != Code::bad_request || api::is_utf8(body)) return parsed;
+  duplicates->clear();
+  return api::parse_json(api::replace_invalid_utf8(body), {}, duplicates);
+}
+
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
                               std::vector<std::string>* duplicates) {
   if (request.headers.get("Content-Type").starts_with("application/vnd.kubernetes.protobuf")) {
@@ -66,7 +74,7 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
   }
   SKIFF_TRY(const Encoding encoding, body_encoding(request));
   const bool json = encoding == Encoding::json;
-  auto parsed = json ? api::parse_json(request.body, {}, duplicates)
+  auto parsed = json ? parse_json_body(request.body, duplicates)
                      : api::parse_yaml(request.body, {}, duplicates);
   for (std::string& d : *duplicates) {
     d = json ? "duplicate field \"" + d + "\"" : "yaml: unmarshal errors:\n  " + d;

@@ -28,4 +28,7 @@ Result<ResponseFormat> response_format(const Context& c, WallTime now);
 Result<http::Response> computed_response(const Context& c, const registry::Listing& listing,
                                          WallTime now);
 
+// Like api::parse_json(), but replaces invalid UTF-8, as upstream. `duplicates` must be empty.
+Result<api::Value> parse_json_body(std::string_view body, std::vector<std::string>* duplicates);
+
 }  // namespace skiff::apiserver

@@ -116,7 +116,7 @@ Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
   const bool is_apply = type == api::PatchType::apply;
   auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
-                         : api::parse_json(request.body, {}, &duplicates);
+                         : parse_json_body(request.body, &duplicates);
   if (!parsed) {
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }

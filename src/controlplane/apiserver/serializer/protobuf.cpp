@@ -2,8 +2,10 @@
 
 #include <cmath>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/protobuf_reader.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -49,10 +51,9 @@ Result<Value> timestamp(std::string_view message, bool micro) {
   return Value(micro ? format_micro_time(at) : format_time(at));
 }
 
-// Rejects strings that JSON cannot represent.
-Result<Value> text_value(std::string_view text) {
-  if (!api::is_utf8(text)) return malformed("a string is not UTF-8");
-  return Value(text);
+// Objects are stored as JSON, so every client gets what upstream shows in that encoding.
+Value text_value(std::string_view text) {
+  return api::is_utf8(text) ? Value(text) : Value(api::replace_invalid_utf8(text));
 }
 
 Result<Value> int_or_string(std::string_view message) {
@@ -71,8 +72,7 @@ Result<Value> list_in_message(std::string_view message) {
   while (!reader.done()) {
     SKIFF_TRY(const Token t, reader.next());
     if (t.number != 1) continue;
-    SKIFF_TRY(Value text, text_value(t.bytes));
-    out.push_back(std::move(text));
+    out.push_back(text_value(t.bytes));
   }
   return out;
 }
@@ -107,9 +107,8 @@ Result<Value> read_union(const Field& f, std::string_view bytes, int level) {
     if (t.number == 1 && form == Union::or_bool) {
       if (!out.is_object()) out = t.integer != 0;
     } else if (t.number == 2 && form == Union::or_strings) {
-      SKIFF_TRY(Value text, text_value(t.bytes));
       if (!out.is_array()) out = Value::array();
-      out.push_back(std::move(text));
+      out.push_back(text_value(t.bytes));
     } else if (t.number == 1 || t.number == 2) {
       if (level >= kMaxDepth) return malformed("it is nested too deeply");
       Value inner = Value::object();
@@ -188,8 +187,7 @@ Result<void> read_entry(const Field& f, const Token& t, int level, Value& map) {
       SKIFF_TRY(value, read_value(f, f.element_kind, part, level));
     }
   }
-  if (!api::is_utf8(key)) return malformed("a key is not UTF-8");
-  map.set(key, std::move(value));
+  map.set(text_value(key).as_string(), std::move(value));
   return {};
 }
 
@@ -246,6 +244,23 @@ Result<void> read_fields(const Type& type, std::string_view bytes, Path path, in
   return {};
 }
 
+// Go's strings can hold any bytes, and programs put binary values into a Secret's stringData. Moves
+// those to `data`, where they would end up anyway. `message` is what `doc` was read from.
+Result<void> keep_binary_string_data(const Type& type, std::string_view message, Value& doc) {
+  const auto secret = api::edit<api::corev1::Secret>(doc);
+  const std::uint32_t number = type.field("stringData")->number;
+  for (Reader reader(message); !reader.done();) {
+    SKIFF_TRY(const Token entry, reader.next());
+    if (entry.number != number) continue;
+    SKIFF_TRY(const Token key, member(entry.bytes, 1));
+    SKIFF_TRY(const Token value, member(entry.bytes, 2));
+    if (api::is_utf8(value.bytes) || !api::is_utf8(key.bytes)) continue;
+    secret.data().set(key.bytes, base64_encode(value.bytes));
+    secret.string_data().erase(key.bytes);
+  }
+  return {};
+}
+
 }  // namespace
 
 const Type* type_of(std::string_view api_version, std::string_view kind) {
@@ -289,6 +304,7 @@ Result<Value> parse_body(std::string_view bytes) {
   }
   Value doc = Value::object();
   SKIFF_CHECK(read_fields(*type, raw.bytes, {0, 0}, 0, doc));
+  if (kind.bytes == "Secret") SKIFF_CHECK(keep_binary_string_data(*type, raw.bytes, doc));
   api::edit<api::metav1::TypeMeta>(doc).set_kind(kind.bytes).set_api_version(version.bytes);
   return doc;
 }
