@@ -102,3 +102,9 @@ def test_protobuf_strings_may_have_any_bytes(admin):
     texts = [(3, b"Reason"), (4, cut), (12, b"Action"), (14, b"a.io/b"), (15, b"instance")]
     event = post_protobuf(admin, "events", b"Event", (10, b"\x08\x01"), *texts)
     assert event["message"] == "a" * 1022 + "\ufffd" * 2
+
+
+def test_removing_a_scheduling_gate_leaves_the_status(admin):
+    gated = admin.post(CORE + "pods", "gated", spec={"schedulingGates": [{"name": "a"}], "containers": CONTAINERS})
+    free = admin.expect(200, "PATCH", CORE + "pods/gated", {"spec": {"schedulingGates": None}})
+    assert free["status"] == gated["status"]

@@ -196,16 +196,6 @@ Result<void> on_create(Call& call, Value& doc) {
   return {};
 }
 
-Result<void> on_update(Call&, Value& doc, const Value&) {
-  // Once the last gate is gone, the scheduler takes over the condition.
-  if (!Pod(doc).spec().scheduling_gates().empty() || !Pod(doc).status().is_set()) return {};
-  const auto gated = api::edit<Pod>(doc).status().conditions().find_if([](corev1::PodCondition c) {
-    return c.type() == "PodScheduled" && c.reason() == "SchedulingGated";
-  });
-  if (gated) gated->set_reason("SchedulingGatesEliminated").clear_message();
-  return {};
-}
-
 void on_status(Call&, Value& doc, const Value& old) {
   edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
   const auto status = api::edit<Pod>(doc).status();

@@ -76,7 +76,6 @@ inline constexpr std::string_view kTokenVolumePrefix = "kube-api-access-";
 bool mounts_token(api::corev1::Container container);
 
 Result<void> on_create(Call& call, Value& doc);
-Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
 void before_admission(Call& call, Value& doc, const Value* old);
 std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested);

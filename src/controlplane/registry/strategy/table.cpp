@@ -274,7 +274,6 @@ void add_core(StrategyTable& rows) {
   Strategy& pod = with_generation(rows, "", "pods");
   pod.returns_deleted = true;
   pod.on_create = pods::on_create;
-  pod.on_update = pods::on_update;
   pod.on_status = pods::on_status;
   pod.before_admission = pods::before_admission;
   pod.grace_period = pods::grace_period;
