@@ -108,3 +108,11 @@ def test_removing_a_scheduling_gate_leaves_the_status(admin):
     gated = admin.post(CORE + "pods", "gated", spec={"schedulingGates": [{"name": "a"}], "containers": CONTAINERS})
     free = admin.expect(200, "PATCH", CORE + "pods/gated", {"spec": {"schedulingGates": None}})
     assert free["status"] == gated["status"]
+
+
+def test_an_update_of_a_pod_must_repeat_its_service_account(admin):
+    pod = {"metadata": {"name": "replaced"}, "spec": {"containers": CONTAINERS}}
+    spec = admin.expect(201, "POST", CORE + "pods", pod)["spec"]
+    admin.expect(422, "PUT", CORE + "pods/replaced", pod)
+    del spec["priority"], spec["preemptionPolicy"]
+    assert admin.expect(200, "PUT", CORE + "pods/replaced", {**pod, "spec": spec})["spec"]["priority"] == 0

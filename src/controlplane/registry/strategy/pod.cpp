@@ -122,48 +122,6 @@ void complete_pod_resources(api::Editor<Pod> pod) {
   }
 }
 
-// Copies the ServiceAccount token volume and its mounts from `old`.
-void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
-  std::string name;
-  for (const auto v : old.volumes()) {
-    if (!v.name().starts_with(kTokenVolumePrefix)) continue;
-    const auto existing = spec.view().volumes().json().items();
-    if (std::find(existing.begin(), existing.end(), v.json()) != existing.end()) return;
-    name = v.name();
-    spec.volumes().add(v);
-  }
-  if (name.empty()) return;
-  for (const auto& [containers, before] :
-       {std::pair(spec.init_containers().items(), old.init_containers()),
-        std::pair(spec.containers().items(), old.containers())}) {
-    for (std::size_t i = 0; i < containers.size(); ++i) {
-      for (const auto mount : before[i].volume_mounts()) {
-        if (mount.name() != name || mounts_token(containers[i].view())) continue;
-        containers[i].volume_mounts().add(mount);
-      }
-    }
-  }
-}
-
-// Copies what admission added at creation into an update that lacks it, so that a Pod can be
-// replaced from its original manifest.
-void keep_admission_fields(Value& pod, const Value& old) {
-  const auto spec = api::edit<corev1::Pod>(pod).spec();
-  const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
-  if (now.service_account_name().empty() && !before.service_account_name().empty())
-    spec.set_service_account_name(before.service_account_name());
-  if (now.service_account().empty() && !before.service_account().empty())
-    spec.set_service_account(before.service_account());
-  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
-  if (now.priority_class_name().empty() && !before.priority_class_name().empty())
-    spec.set_priority_class_name(before.priority_class_name());
-  if (!now.has_preemption_policy() && before.has_preemption_policy())
-    spec.set_preemption_policy(before.preemption_policy());
-  if (!now.image_pull_secrets().is_set() && before.image_pull_secrets().is_set())
-    spec.set_image_pull_secrets(before.image_pull_secrets());
-  keep_token(spec, before);
-}
-
 }  // namespace
 
 bool mounts_token(corev1::Container container) {
@@ -203,8 +161,14 @@ void on_status(Call&, Value& doc, const Value& old) {
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
 }
 
+// An update need not repeat what the Priority plugin has computed.
 void before_admission(Call&, Value& doc, const Value* old) {
-  if (old) keep_admission_fields(doc, *old);
+  if (!old) return;
+  const auto spec = api::edit<Pod>(doc).spec();
+  const corev1::PodSpec now = spec.view(), before = Pod(*old).spec();
+  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
+  if (!now.has_preemption_policy() && before.has_preemption_policy())
+    spec.set_preemption_policy(before.preemption_policy());
 }
 
 std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested) {
