@@ -116,3 +116,12 @@ def test_an_update_of_a_pod_must_repeat_its_service_account(admin):
     admin.expect(422, "PUT", CORE + "pods/replaced", pod)
     del spec["priority"], spec["preemptionPolicy"]
     assert admin.expect(200, "PUT", CORE + "pods/replaced", {**pod, "spec": spec})["spec"]["priority"] == 0
+
+
+def test_a_pod_status_keeps_the_observed_generations_that_it_omits(admin):
+    admin.post(CORE + "pods", "observed", spec={"containers": CONTAINERS})
+    for observed in {"observedGeneration": 1}, {}:
+        status = {"conditions": [{"type": "a.io/b", "status": "True", **observed}], **observed}
+        pod = {"metadata": {"name": "observed"}, "spec": {"containers": CONTAINERS}, "status": status}
+        stored = admin.expect(200, "PUT", CORE + "pods/observed/status", pod)["status"]
+        assert stored["observedGeneration"] == stored["conditions"][0]["observedGeneration"] == 1

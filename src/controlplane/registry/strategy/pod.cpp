@@ -122,6 +122,24 @@ void complete_pod_resources(api::Editor<Pod> pod) {
   }
 }
 
+// A client that does not know observedGeneration must not reset it. Conditions of the same type are
+// paired in order.
+void keep_observed_generations(api::Editor<corev1::PodStatus> status, corev1::PodStatus old) {
+  if (status.view().observed_generation() == 0 && old.observed_generation() != 0)
+    status.set_observed_generation(old.observed_generation());
+  const auto is_unset = [](corev1::PodCondition c) { return c.observed_generation() == 0; };
+  if (std::ranges::none_of(status.view().conditions(), is_unset)) return;
+  std::multimap<std::string_view, std::int64_t> before;
+  for (const auto c : old.conditions()) before.emplace(c.type(), c.observed_generation());
+  for (const auto condition : status.conditions().items()) {
+    const auto [first, last] = before.equal_range(condition.view().type());
+    if (first == last) continue;
+    if (is_unset(condition.view()) && first->second != 0)
+      condition.set_observed_generation(first->second);
+    before.erase(first);
+  }
+}
+
 }  // namespace
 
 bool mounts_token(corev1::Container container) {
@@ -159,6 +177,7 @@ void on_status(Call&, Value& doc, const Value& old) {
   const auto status = api::edit<Pod>(doc).status();
   const auto& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
+  keep_observed_generations(status, Pod(old).status());
 }
 
 // An update need not repeat what the Priority plugin has computed.
