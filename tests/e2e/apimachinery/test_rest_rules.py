@@ -4,6 +4,8 @@ import base64
 
 import pytest
 
+from common import run
+
 CORE = "/api/v1/namespaces/default/"
 CONTAINERS = [{"name": "a", "image": "a"}]
 
@@ -125,3 +127,19 @@ def test_a_pod_status_keeps_the_observed_generations_that_it_omits(admin):
         pod = {"metadata": {"name": "observed"}, "spec": {"containers": CONTAINERS}, "status": status}
         stored = admin.expect(200, "PUT", CORE + "pods/observed/status", pod)["status"]
         assert stored["observedGeneration"] == stored["conditions"][0]["observedGeneration"] == 1
+
+
+def test_a_signer_cannot_change_the_approval(admin, tmp_path):
+    key = ["-newkey", "ed25519", "-nodes", "-keyout", tmp_path / "key"]
+    run("openssl", "req", "-new", *key, "-subj", "/CN=a", "-out", tmp_path / "request")
+    request = base64.b64encode((tmp_path / "request").read_bytes()).decode()
+    requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+    admin.post(requests, "a", spec={"request": request, "signerName": "a.io/b", "usages": ["client auth"]})
+
+    def send(subresource, **fields):
+        patch = {"status": {"conditions": [{"type": "Approved", "status": "True", **fields}]}}
+        return admin.expect(200, "PATCH", f"{requests}/a/{subresource}", patch)["status"]["conditions"][0]
+
+    approved = send("approval", reason="First", lastTransitionTime="2020-01-01T00:00:00Z")
+    assert send("status", reason="Second") == approved
+    assert send("approval", reason="Third")["lastTransitionTime"] == "2020-01-01T00:00:00Z"

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/certificates.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
@@ -157,9 +158,19 @@ void csr_status(Call& call, Value& doc, const Value& old) {
     status.set_certificate(api::omit_empty(CertificateSigningRequest(old).status().certificate()));
   }
   const std::string now = call.core.now();
+  const auto before = CertificateSigningRequest(old).status();
   for (const auto condition : status.conditions().items()) {
+    const std::string type = condition.view().type();
+    const auto previous = api::find_condition(before, type);
+    // A signer cannot change a decision, even if it sends it in another form.
+    if (call.target.subresource == "status" && previous.is_set() &&
+        (type == "Approved" || type == "Denied"))
+      condition.json() = previous.json();
     if (condition.view().last_update_time().empty()) condition.set_last_update_time(now);
-    if (condition.view().last_transition_time().empty()) condition.set_last_transition_time(now);
+    if (!condition.view().last_transition_time().empty()) continue;
+    const bool same = previous.is_set() && previous.status() == condition.view().status() &&
+                      !previous.last_transition_time().empty();
+    condition.set_last_transition_time(same ? std::string(previous.last_transition_time()) : now);
   }
 }
 
