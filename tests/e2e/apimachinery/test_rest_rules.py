@@ -143,3 +143,10 @@ def test_a_signer_cannot_change_the_approval(admin, tmp_path):
     approved = send("approval", reason="First", lastTransitionTime="2020-01-01T00:00:00Z")
     assert send("status", reason="Second") == approved
     assert send("approval", reason="Third")["lastTransitionTime"] == "2020-01-01T00:00:00Z"
+
+
+def test_the_lesser_rules_of_creation(admin):
+    assert admin.post(CORE + "configmaps", "counted", metadata={"generation": 5})["metadata"]["generation"] == 5
+    admin.post(CORE + "configmaps", "negative", 422, metadata={"generation": -1})
+    assert len(admin.post(CORE + "limitranges?dryRun=All", "", spec={"limits": []})["metadata"]["name"]) == 36
+    admin.expect(201, "PUT", "/apis/node.k8s.io/v1/runtimeclasses/a", {"metadata": {"name": "a"}, "handler": "a"})

@@ -98,6 +98,12 @@ Result<void> service_account_create(Call&, Value& doc) {
   return {};
 }
 
+Result<void> limit_range_create(Call& call, Value& doc) {
+  if (api::object_meta(doc).name().empty())
+    edit_metadata(doc).set_name(call.core.env.random->uuid());
+  return {};
+}
+
 Result<void> pv_create(Call& call, Value& doc) {
   api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(call.core.now());
   return {};
@@ -300,6 +306,7 @@ void add_core(StrategyTable& rows) {
   ns.on_update = namespace_update;
   ns.check_delete = check_namespace_delete;
   ns.deletes_contents_first = true;
+  ns.returns_deleted = true;
 
   Strategy& node = row(rows, "", "nodes");
   node.keeps_status = true;
@@ -332,7 +339,7 @@ void add_core(StrategyTable& rows) {
   Strategy& pod_template = with_generation(rows, "", "podtemplates");
   pod_template.returns_deleted = true;
   created_on_update(rows, "", "endpoints");
-  created_on_update(rows, "", "limitranges");
+  created_on_update(rows, "", "limitranges").on_create = limit_range_create;
 }
 
 void add_workloads(StrategyTable& rows) {
@@ -366,6 +373,7 @@ void add_workloads(StrategyTable& rows) {
 
 void add_others(StrategyTable& rows) {
   created_on_update(rows, "coordination.k8s.io", "leases");
+  created_on_update(rows, "node.k8s.io", "runtimeclasses");
   for (const std::string_view plural :
        {"roles", "rolebindings", "clusterroles", "clusterrolebindings"}) {
     created_on_update(rows, "rbac.authorization.k8s.io", plural);

@@ -38,7 +38,6 @@ void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
   metadata.clear_deletion_timestamp();
   metadata.clear_deletion_grace_period_seconds();
   metadata.clear_resource_version();
-  metadata.clear_generation();
   if (strategy.has_generation) metadata.set_generation(1);
 }
 
