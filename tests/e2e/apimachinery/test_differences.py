@@ -141,13 +141,13 @@ def test_a_ready_node_is_not_tainted(admin, either):
     assert len(taints) == either(1, 0)
 
 
-def test_the_job_controller_may_write_any_status(admin, either):
+def test_the_job_status_rules_apply_to_every_client(admin):
     jobs = "/apis/batch/v1/namespaces/default/jobs"
     admin.post(jobs, "a", spec={"template": {"spec": {"restartPolicy": "Never", "containers": CONTAINERS}}})
     job = {**admin.expect(200, "GET", jobs + "/a"), "status": {"ready": 1}}
     admin.expect(422, "PUT", jobs + "/a/status", job)
     controller = {"Impersonate-User": "system:serviceaccount:kube-system:job-controller"}
-    admin.expect(either(422, 200), "PUT", jobs + "/a/status", job, headers=controller)
+    admin.expect(422, "PUT", jobs + "/a/status", job, headers=controller)
 
 
 def test_anonymous_requests_are_unauthenticated(admin, either):

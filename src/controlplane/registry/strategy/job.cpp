@@ -85,7 +85,7 @@ void check_status_change(Job job, Job old, api::FieldErrors& errors) {
       now.completion_time() != before.completion_time())
     errors.invalid("status.completionTime", now.completion_time(), "field is immutable");
   const bool resumes = api::is_condition_true(old.json(), "Suspended") &&
-                       !api::is_condition_true(job.json(), "Suspended");
+                       api::find_condition(now, "Suspended").status() == "False";
   if (before.has_start_time() && now.start_time() != before.start_time() && !spec.suspend() &&
       !resumes)
     errors.invalid("status.startTime", now.start_time(), "may change only for a suspended Job");
@@ -110,8 +110,9 @@ void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErro
   if (!old || Job(*old).spec().manual_selector()) check_generated_selector(Job(doc), errors);
   if (!old) return;
   // The built-in controller is exempt: a rejected write, as after the clock was set back, would
-  // leave its Job unfinished.
-  const bool built_in = call.context.user && call.context.user->name == kJobController;
+  // leave its Job unfinished. Only requests over HTTP have authorize_revision.
+  const bool built_in = call.context.user && call.context.user->name == kJobController &&
+                        !call.context.authorize_revision;
   if (call.target.subresource == "status" && !built_in)
     check_status_change(Job(doc), Job(*old), errors);
 }
