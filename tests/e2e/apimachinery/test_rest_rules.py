@@ -150,3 +150,15 @@ def test_the_lesser_rules_of_creation(admin):
     admin.post(CORE + "configmaps", "negative", 422, metadata={"generation": -1})
     assert len(admin.post(CORE + "limitranges?dryRun=All", "", spec={"limits": []})["metadata"]["name"]) == 36
     admin.expect(201, "PUT", "/apis/node.k8s.io/v1/runtimeclasses/a", {"metadata": {"name": "a"}, "handler": "a"})
+
+
+def workload(**spec):
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": CONTAINERS}}
+    return {"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec}
+
+
+def test_the_creator_of_a_daemon_set_manages_its_template_generation(admin):
+    metadata = admin.post("/apis/apps/v1/namespaces/default/daemonsets", "a", spec=workload())["metadata"]
+    assert metadata["annotations"] == {"deprecated.daemonset.template.generation": "1"}
+    managed = metadata["managedFields"][0]["fieldsV1"]["f:metadata"]["f:annotations"]
+    assert "f:deprecated.daemonset.template.generation" in managed

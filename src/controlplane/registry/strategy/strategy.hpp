@@ -48,6 +48,8 @@ struct Strategy {
   void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;
   // Runs before each pass of the mutating admission plugins; `old` is null on create.
   void (*before_admission)(Call&, Value& doc, const Value* old) = nullptr;
+  // Adds fields that the writer then manages, unless it applies.
+  void (*before_tracking)(Value& doc) = nullptr;
   // Validation that needs more than the document. The rest is in the api module.
   void (*validate)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.

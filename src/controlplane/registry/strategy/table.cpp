@@ -219,9 +219,14 @@ void set_template_generation(Value& doc, std::int64_t generation) {
   edit_metadata(doc).annotations().set(kTemplateGeneration, fmt::to_string(generation));
 }
 
-Result<void> daemon_set_create(Call&, Value& doc) {
+void default_template_generation(Value& doc) {
   if (!api::object_meta(doc).annotations().contains(kTemplateGeneration))
-    set_template_generation(doc, 1);
+    set_template_generation(doc, 0);
+}
+
+Result<void> daemon_set_create(Call&, Value& doc) {
+  const auto& text = api::object_meta(doc).annotations()[kTemplateGeneration];
+  if (parse_integer<std::int64_t>(text).value_or(0) < 1) set_template_generation(doc, 1);
   return {};
 }
 
@@ -353,6 +358,7 @@ void add_workloads(StrategyTable& rows) {
   with_generation(rows, "apps", "replicasets", R"({"replicas":0})");
   with_generation(rows, "apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})");
   Strategy& daemon_set = with_generation(rows, "apps", "daemonsets", kDaemonSetStatus);
+  daemon_set.before_tracking = default_template_generation;
   daemon_set.on_create = daemon_set_create;
   daemon_set.on_update = daemon_set_update;
   Strategy& job = with_generation(rows, "batch", "jobs", "{}");

@@ -116,6 +116,7 @@ Value take_managed_fields(Value& doc) {
 
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan) {
+  if (const auto complete = strategy_of(*target.resource).before_tracking) complete(plan.document);
   const FieldWriteState writer(core, target, context, plan);
   std::optional<std::string> tracked;
   std::optional<Error> failure;
