@@ -109,11 +109,13 @@ def test_null_removes_a_key_from_a_replaced_value(admin, either):
     assert spec["selector"]["matchLabels"].get("a") == either("", None)
 
 
-def test_an_empty_list_does_not_raise_the_generation(admin, either):
+def test_an_empty_list_raises_the_generation_of_a_network_policy(admin):
     policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
     admin.post(policies, "a", spec={})
     patched = admin.expect(200, "PATCH", policies + "/a", {"spec": {"ingress": []}})
-    assert patched["metadata"]["generation"] == either(2, 1)
+    assert patched["metadata"]["generation"] == 2
+    labeled = admin.expect(200, "PATCH", policies + "/a", {"metadata": {"labels": {}}, "spec": {"podSelector": {}}})
+    assert labeled["metadata"]["generation"] == 2
 
 
 def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, either):

@@ -17,6 +17,9 @@ struct Strategy {
   // For kinds that count other changes: whether an update raises metadata.generation.
   // `spec_changed` is the general rule's answer.
   bool (*raises_generation)(const Value& doc, const Value& old, bool spec_changed) = nullptr;
+  // An update that has `[]` or `{}` for a list or map raises the generation, although that is not
+  // stored. Upstream compares these kinds strictly, and operators must cope with it.
+  bool counts_empty_fields = false;
   // A new object without labels gets those of its pod template, after on_create (Job).
   bool inherits_labels = false;
   // PUT on an absent object creates it.

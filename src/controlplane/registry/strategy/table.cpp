@@ -394,9 +394,12 @@ void add_others(StrategyTable& rows) {
   attributes.returns_deleted = true;
   Strategy& policy = with_generation(rows, "networking.k8s.io", "networkpolicies");
   policy.validate = warn_if_not_enforced;
+  policy.counts_empty_fields = true;
   with_status(rows, "networking.k8s.io", "servicecidrs", "{}");
-  with_generation(rows, "admissionregistration.k8s.io", "mutatingwebhookconfigurations");
-  with_generation(rows, "admissionregistration.k8s.io", "validatingwebhookconfigurations");
+  for (const std::string_view plural :
+       {"mutatingwebhookconfigurations", "validatingwebhookconfigurations"}) {
+    with_generation(rows, "admissionregistration.k8s.io", plural).counts_empty_fields = true;
+  }
   with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicies", "{}");
   with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicybindings");
   with_generation(rows, "admissionregistration.k8s.io", "mutatingadmissionpolicies");

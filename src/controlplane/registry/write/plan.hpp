@@ -45,6 +45,7 @@ struct Plan {
   std::optional<std::string> name_suffix;
   // The new object had no labels before defaulting.
   bool unlabeled = false;
+  bool has_empty_field = false;  // see Strategy::counts_empty_fields
   bool dry_run = false;
   // A create names a resourceVersion. As upstream, that is rejected after admission.
   bool creates_with_version = false;

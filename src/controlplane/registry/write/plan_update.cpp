@@ -61,6 +61,19 @@ void keep_system_fields(Value& doc, const Value& old) {
     metadata.set_deletion_grace_period_seconds(previous.deletion_grace_period_seconds());
 }
 
+// Whether `object`, which is not decoded yet, has an empty list or map outside its metadata.
+bool has_empty_field(const api::Type& type, const Value& object) {
+  return std::ranges::any_of(object.members(), [&](const api::Member& m) {
+    const api::Field* field = m.name == "metadata" ? nullptr : type.field(m.name);
+    if (!field || m.value.is_null()) return false;
+    const bool collection = field->kind == api::Kind::list || field->kind == api::Kind::map;
+    if (collection && m.value.empty()) return true;
+    if (!field->type) return false;
+    const auto has_one = [&](const Value& item) { return has_empty_field(*field->type, item); };
+    return collection ? std::ranges::any_of(m.value.items(), has_one) : has_one(m.value);
+  });
+}
+
 void update_generation(const api::Resource& resource, Value& doc, const Value& old) {
   const Strategy& strategy = strategy_of(resource);
   if (!strategy.has_generation && !strategy.raises_generation) return;
@@ -114,6 +127,8 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
   update_generation(call.resource, doc, old);
+  if (plan.has_empty_field)
+    edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (respond_if_unchanged(call, old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
@@ -288,6 +303,8 @@ bool is_builtin_status(const Target& target) {
 Result<void> decode_replacement(const Target& target, const api::Type& type,
                                 const WriteContext& context, const Write* patch, Plan& plan) {
   Value& doc = plan.document;
+  plan.has_empty_field =
+      strategy_of(*target.resource).counts_empty_fields && has_empty_field(type, doc);
   if (!is_builtin_status(target)) return decode_document(target, type, doc, context, patch);
   const Value& spec = plan.decoded->root()["spec"];
   const bool repeats_spec = spec.is_object() && doc["spec"] == spec;
