@@ -66,9 +66,9 @@ def test_empty_is_not_a_change(admin, either):
     admin.expect(either(409, 200), "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
 
 
-def test_an_empty_list_stays_a_list(admin, either):
+def test_an_empty_list_becomes_null(admin):
     rules = admin.post(ROLES, "empty", rules=[])["rules"]
-    assert rules == either(None, [])
+    assert rules is None
 
 
 def test_embedded_json_is_compared_by_value(admin, either):
