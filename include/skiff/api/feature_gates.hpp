@@ -18,7 +18,8 @@ bool feature_enabled(std::string_view name);
 // Whether a field belongs to a feature that is disabled or was removed.
 bool is_disabled(const Field& field);
 // Removes what belongs to such features from `doc`, a decoded document of `type`, unless `old`
-// (null on create) already uses the feature. Returns a warning for each field that was removed.
+// (null on create) already uses the feature. Returns a warning for each removed field whose feature
+// upstream enables and skiff lacks.
 std::vector<std::string> drop_disabled_fields(const Type& type, Value& doc, const Value* old);
 
 }  // namespace skiff::api

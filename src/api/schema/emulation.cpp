@@ -63,15 +63,11 @@ const Selection& selection() {
   return initial;
 }
 
-std::string drop_reason(const FeatureUse& use) {
-  if (use.gate.empty()) return "its feature was removed from Kubernetes";
-  const std::string gate(use.gate);
+// Whether upstream would have kept what belongs to this gate.
+bool is_unimplemented(std::string_view gate) {
+  if (gate.empty()) return false;
   const FeatureGate& row = known_gate(gate);
-  if (row.support == Support::missing && row.defaults[index_of(release())] == '+')
-    return "skiff does not implement the feature " + gate;
-  if (selection().emulation.gates.contains(gate))
-    return "the feature gate " + gate + " is disabled";
-  return "the feature gate " + gate + " is disabled in Kubernetes " + release().text();
+  return row.support == Support::missing && row.defaults[index_of(release())] == '+';
 }
 
 }  // namespace
@@ -153,7 +149,9 @@ bool is_disabled(const Field& field) {
 std::vector<std::string> drop_disabled_fields(const Type& type, Value& doc, const Value* old) {
   std::vector<std::string> warnings;
   for (const FeatureUse* use : selection().disabled.drop(type, doc, old))
-    warnings.push_back(use->name + " was dropped: " + drop_reason(*use));
+    if (is_unimplemented(use->gate))
+      warnings.push_back(use->name + " was dropped: skiff does not implement the feature " +
+                         std::string(use->gate));
   return warnings;
 }
 

@@ -129,10 +129,10 @@ def test_a_dry_run_checks_node_ports(admin, either):
     admin.post(CORE + "services?dryRun=All", "a", either(201, 422), spec=spec)
 
 
-def test_a_dropped_field_is_reported(admin, either):
+def test_the_field_of_a_disabled_feature_is_dropped_silently(admin):
     pod = busybox_pod("b", container={"lifecycle": {"stopSignal": "SIGUSR1"}})
     response = admin.request("POST", CORE + "pods", pod)
-    assert (response.status, len(response.warnings)) == (201, either(0, 1))
+    assert (response.status, len(response.warnings)) == (201, 0)
 
 
 def test_a_ready_node_is_not_tainted(admin, either):

@@ -38,11 +38,10 @@ void normalize_pod_cidrs(api::Editor<corev1::Node> node) {
 
 // Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
 // supports only PVCs and snapshots (KEP-1495).
-void normalize_data_source(Call& call, api::Editor<corev1::PersistentVolumeClaimSpec> spec) {
+void normalize_data_source(api::Editor<corev1::PersistentVolumeClaimSpec> spec) {
   const corev1::PersistentVolumeClaimSpec given = spec.view();
   if (!given.data_source_ref().namespace_().empty() &&
       !api::feature_enabled("CrossNamespaceVolumeDataSource")) {
-    call.warn("spec.dataSourceRef was dropped: sources in other namespaces are not supported");
     spec.clear_data_source_ref();
   }
   if (const auto source_ref = given.data_source_ref(); source_ref.is_set()) {
@@ -121,10 +120,10 @@ void pv_status(Call& call, Value& doc, const Value& old) {
   api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(time);
 }
 
-void pvc_before_admission(Call& call, Value& doc, const Value* old) {
+void pvc_before_admission(Call&, Value& doc, const Value* old) {
   using Claim = corev1::PersistentVolumeClaim;
   if (old && Claim(doc).spec() == Claim(*old).spec()) return;
-  normalize_data_source(call, api::edit<Claim>(doc).spec());
+  normalize_data_source(api::edit<Claim>(doc).spec());
 }
 
 // A local APIService is available immediately.
