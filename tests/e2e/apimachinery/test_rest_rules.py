@@ -162,3 +162,38 @@ def test_the_creator_of_a_daemon_set_manages_its_template_generation(admin):
     assert metadata["annotations"] == {"deprecated.daemonset.template.generation": "1"}
     managed = metadata["managedFields"][0]["fieldsV1"]["f:metadata"]["f:annotations"]
     assert "f:deprecated.daemonset.template.generation" in managed
+
+
+OLD_LABEL = "beta.kubernetes.io/os"
+JOB = {"template": {"spec": {"restartPolicy": "Never", "containers": CONTAINERS}}}
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1500m"}}}
+LARGE_JOB = {**JOB, "completionMode": "Indexed", "completions": 100001, "parallelism": 10001}
+TOPOLOGY = {"matchLabelExpressions": [{"key": OLD_LABEL, "values": ["a"]}]}
+ENFORCED = {"name": "a", "annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+DOTTED = {"name": "a.b"}
+
+
+@pytest.mark.parametrize(
+    "kind, fields, text",
+    [
+        ("pod", {"metadata": DOTTED, "spec": {"containers": CONTAINERS}}, "metadata.name"),
+        ("deployment", {"metadata": DOTTED, "spec": workload()}, "metadata.name"),
+        ("replicaset", {"metadata": DOTTED, "spec": workload()}, "metadata.name"),
+        ("replicationcontroller", {"metadata": DOTTED, "spec": workload(selector={"a": "b"})}, "metadata.name"),
+        ("job", {"metadata": DOTTED, "spec": JOB}, "metadata.name"),
+        ("cronjob", {"metadata": DOTTED, "spec": {"schedule": "@daily", "jobTemplate": {"spec": JOB}}}, "metadata.name"),
+        ("job", {"spec": LARGE_JOB}, "completedIndexes"),
+        ("statefulset", {"spec": workload(revisionHistoryLimit=-1)}, "spec.revisionHistoryLimit"),
+        ("statefulset", {"spec": workload(volumeClaimTemplates=[{"metadata": {"name": "a"}, "spec": CLAIM}])}, "1500m"),
+        ("resourcequota", {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}}, "should be less than limits.cpu"),
+        ("serviceaccount", {"metadata": ENFORCED}, "enforce-mountable-secrets"),
+        ("endpointslice", {"addressType": "FQDN"}, "FQDN"),
+        ("runtimeclass", {"handler": "a", "scheduling": {"nodeSelector": {OLD_LABEL: "a"}}}, "scheduling.nodeSelector"),
+        ("storageclass", {"provisioner": "a", "allowedTopologies": [TOPOLOGY]}, "allowedTopologies[0]"),
+        ("csistoragecapacity", {"storageClassName": "a", "nodeTopology": {"matchLabels": {OLD_LABEL: "a"}}}, OLD_LABEL),
+    ],
+)
+def test_warnings(admin, kind, fields, text):
+    response = admin.request("POST", admin.path(kind, dryRun="All"), {"metadata": {"name": "warned"}, **fields})
+    assert response.status == 201, response.text
+    assert [text in warning for warning in response.warnings] == [True]
