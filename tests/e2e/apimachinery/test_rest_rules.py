@@ -197,3 +197,8 @@ def test_warnings(admin, kind, fields, text):
     response = admin.request("POST", admin.path(kind, dryRun="All"), {"metadata": {"name": "warned"}, **fields})
     assert response.status == 201, response.text
     assert [text in warning for warning in response.warnings] == [True]
+
+
+def test_an_update_without_a_change_has_warnings_too(admin):
+    service = admin.post(CORE + "services", "warned", spec={"externalName": "a.io", "ports": [{"port": 1}]})
+    assert "spec.externalName" in admin.request("PUT", CORE + "services/warned", service).warnings[0]

@@ -130,7 +130,11 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   if (plan.has_empty_field)
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (respond_if_unchanged(call, old, plan)) return {};
+  if (respond_if_unchanged(call, old, plan)) {
+    // The stored object is valid, but a client gets its warnings again.
+    if (call.context.warnings && !call.resource.custom) (void)check_document(call, doc, &old);
+    return {};
+  }
   SKIFF_CHECK(check_document(call, doc, &old));
   return replace(call, plan);
 }
