@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "unit/controlplane/apiserver/cluster.hpp"
+#include "unit/controlplane/apiserver/internal_errors.hpp"
 
 namespace skiff::test {
 
@@ -21,8 +22,7 @@ inline Cluster& shared_cluster(int uses) {
 
 // Aborts unless `response` is a success, or a Status that blames the request.
 inline void check_response(const Recorder& response) {
-  // Upstream answers with status 500 if a server-side apply does not match the schema.
-  if (response.body.find("failed to create typed patch object") != std::string::npos) return;
+  if (response.status == 500 && is_upstream_internal_error(response.body)) return;
   if (response.status == 500) std::fprintf(stderr, "%s\n", response.body.c_str());
   SKIFF_ASSERT(response.status >= 200 && response.status < 600, "every request is answered");
   SKIFF_ASSERT(response.status != 500, "no request makes the server fail");

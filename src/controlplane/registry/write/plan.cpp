@@ -351,8 +351,8 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
   const auto& revision = metadata.resource_version();
   if (revision.empty() || revision == "0" || revision == was.resource_version()) return {};
   if (revision.find_first_not_of("0123456789") != std::string::npos) {
-    return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,
-                                 "must be the resourceVersion of an object that was read");
+    return Error{Code::internal,
+                 "metadata.resourceVersion is not a number: " + api::to_json(Value(revision))};
   }
   return errors::modified(resource, name);
 }

@@ -215,7 +215,8 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});
   if (binding.target().name().empty()) problems.required("target.name");
-  if (!problems.empty()) return problems.to_error("", "Binding", name);
+  if (!problems.empty())
+    return Error{Code::internal, problems.to_error("", "Binding", name).message};
   plan.finish = finish_binding;
   SKIFF_CHECK(draft_request(core, write, name, plan));
   Call call{core, target, *target.resource, context, plan.dependencies};

@@ -109,7 +109,7 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
     if (plan.validation.suspended) return {};
   }
   if (plan.creates_with_version) {
-    return bad_request("resourceVersion should not be set on objects to be created");
+    return Error{Code::internal, "resourceVersion should not be set on objects to be created"};
   }
   if (write.target.resource->custom) SKIFF_CHECK(to_storage(write.target, plan));
   stage = Stage::done;
