@@ -124,9 +124,10 @@ def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, eit
     admin.post(CORE + "pods", "class", either(500, 403), spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
 
 
-def test_a_dry_run_checks_node_ports(admin, either):
+def test_a_dry_run_does_not_check_the_range_of_node_ports(admin):
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 80}]}
-    admin.post(CORE + "services?dryRun=All", "a", either(201, 422), spec=spec)
+    admin.post(CORE + "services?dryRun=All", "a", spec=spec)
+    admin.post(CORE + "services", "a", 422, spec=spec)
 
 
 def test_the_field_of_a_disabled_feature_is_dropped_silently(admin):

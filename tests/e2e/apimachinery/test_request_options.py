@@ -183,10 +183,10 @@ def test_service_fields_are_cleared_when_they_no_longer_apply(admin):
     assert "externalTrafficPolicy" not in spec
 
 
-def test_a_health_check_port_is_not_shared(admin, either):
+def test_a_health_check_port_is_not_shared(admin):
     ports = {"ports": [{"port": 1, "nodePort": 30001}]}
     spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30001}
-    admin.post(CORE + "services", "b", either(500, 422), spec={**spec, **ports})
+    admin.post(CORE + "services", "b", 500, spec={**spec, **ports})
     admin.post(CORE + "services", "b", spec={**spec, "ports": [{"port": 1, "nodePort": 30002}]})
     admin.expect(422, "PATCH", CORE + "services/b", {"spec": ports})
 

@@ -210,6 +210,9 @@ Result<int> allocate_port(const ServiceWrite& service, std::string_view field, i
   Call& call = service.call;
   Result<int> port = call.core.services.take_port(requested, held, call.dependencies);
   if (port) return port;
+  // As upstream, a dry run does not check the range.
+  if (call.context.dry_run && requested != 0 && port.error().code == Code::invalid)
+    return requested;
   const std::string& cause = port.error().message;
   if (requested == 0) return errors::internal("failed to allocate a nodePort: " + cause);
   return service.reject(field, requested, cause);
@@ -238,8 +241,9 @@ Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
   if (!needs_health_check_port(service.spec)) return {};
   const int requested = static_cast<int>(service.spec.health_check_node_port());
   if (requested != 0 && requested == old.health_check_node_port()) return {};
-  SKIFF_TRY(const int port, allocate_port(service, "spec.healthCheckNodePort", requested, held));
-  service.edit.set_health_check_node_port(port);
+  const Result<int> port = allocate_port(service, "spec.healthCheckNodePort", requested, held);
+  if (!port) return errors::internal(port.error().message);
+  service.edit.set_health_check_node_port(*port);
   return {};
 }
 

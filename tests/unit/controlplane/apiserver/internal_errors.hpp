@@ -14,6 +14,7 @@ inline bool is_upstream_internal_error(std::string_view body) {
       "metadata.resourceVersion is not a number",
       "is invalid: target.",
       "is invalid: [target.",
+      "spec.healthCheckNodePort: Invalid value",
   };
   return std::ranges::any_of(
       kMessages, [&](std::string_view message) { return body.find(message) != body.npos; });
