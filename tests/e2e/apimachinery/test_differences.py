@@ -121,7 +121,7 @@ def test_an_empty_list_raises_the_generation_of_a_network_policy(admin):
 def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, either):
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"}}
     admin.post("/api/v1/persistentvolumes", "two", either(201, 422), spec={**spec, "flexVolume": {"driver": "a"}})
-    admin.post(CORE + "pods", "class", either(500, 403), spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
+    admin.post(CORE + "pods", "class", 500, spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
 
 
 def test_a_dry_run_does_not_check_the_range_of_node_ports(admin):

@@ -19,6 +19,8 @@ Error rejected(const Call& call, const Value& pod, const std::string& reason) {
 Result<ObjectPtr> runtime_class_of(const Call& call, const Value& pod) {
   const auto& name = corev1::Pod(pod).spec().runtime_class_name();
   if (name.empty()) return ObjectPtr();
+  if (name == "." || name == ".." || name.view().find_first_of("/%") != std::string_view::npos)
+    return Error{Code::internal, "invalid name of a RuntimeClass: \"" + name + '"'};
   const ItemPtr item = call.core.find("node.k8s.io", "runtimeclasses", "", name);
   if (!item) return rejected(call, pod, "RuntimeClass \"" + name + "\" not found");
   return object_of(item);

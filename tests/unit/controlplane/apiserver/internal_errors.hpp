@@ -15,6 +15,7 @@ inline bool is_upstream_internal_error(std::string_view body) {
       "is invalid: target.",
       "is invalid: [target.",
       "spec.healthCheckNodePort: Invalid value",
+      "invalid name of a RuntimeClass",
   };
   return std::ranges::any_of(
       kMessages, [&](std::string_view message) { return body.find(message) != body.npos; });
