@@ -48,18 +48,23 @@ class Merger {
   Budget repeated_{2U << 20U};  // bytes of elements that are merged into more than once
 };
 
-// Removes nulls and directives from `v`. With `drop` (there was no merge target), also removes
-// objects that contain $patch. Returns false if `v` itself must be removed.
-bool strip(Value& v, bool drop) {
+// Where a part of the patch goes that is not merged with anything.
+enum class Destination : std::uint8_t {
+  absent,    // nulls have nothing to remove, and an object with $patch has nothing to act on
+  replaced,  // nulls stay, and are decoded as zero values
+};
+
+// Removes the directives from `v`. Returns false if `v` itself must be removed.
+bool strip(Value& v, Destination destination) {
+  const bool absent = destination == Destination::absent;
   if (v.is_array()) {
-    std::erase_if(v.mutable_items(),
-                  [drop](Value& item) { return (drop && item.has(kPatch)) || !strip(item, drop); });
+    std::erase_if(v.mutable_items(), [&](Value& item) { return !strip(item, destination); });
   } else if (v.is_object()) {
-    if (drop && is_delete(v)) return false;
-    std::erase_if(v.mutable_members(), [drop](Member& m) {
-      return m.value.is_null() || m.name == kPatch || m.name == kRetainKeys ||
+    if (absent && v.has(kPatch)) return false;
+    std::erase_if(v.mutable_members(), [&](Member& m) {
+      return (absent && m.value.is_null()) || m.name == kPatch || m.name == kRetainKeys ||
              m.name.starts_with(kSetOrder) || m.name.starts_with(kDeleteFrom) ||
-             !strip(m.value, drop);
+             !strip(m.value, destination);
     });
   }
   return true;
@@ -263,15 +268,15 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   SKIFF_TRY(Value arranged,
             arrange(std::move(merged.mutable_items()), Order(order.items(), strategy.merge_key),
                     before, strategy.merge_key));
-  if (to_object_) strip(arranged, true);
+  if (to_object_ && live == nullptr) strip(arranged, Destination::absent);
   original.set(name, std::move(arranged));
   return {};
 }
 
 Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* type,
                             std::string_view name, Value patch, bool deletes) {
-  const auto replace = [&] {
-    if (to_object_ && (patch.is_null() || !strip(patch, true))) {
+  const auto replace = [&](Destination destination) {
+    if (to_object_ && (patch.is_null() || !strip(patch, destination))) {
       eraser.erase_later(name);
     } else {
       original.set(name, std::move(patch));
@@ -281,13 +286,13 @@ Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* t
   const bool mergeable =
       live != nullptr && live->type() == patch.type() && (patch.is_array() || patch.is_object());
   if (!mergeable) {
-    if (!deletes) replace();
+    if (!deletes) replace(Destination::absent);
     return {};
   }
   SKIFF_TRY(const Strategy strategy, strategy_of(type, name));
   if (patch.is_object()) {
     if (strategy.replace && !patch.has(kPatch)) {
-      replace();
+      replace(Destination::replaced);
       return {};
     }
     SKIFF_TRY(*live, object(std::move(*live), std::move(patch), strategy.type));
@@ -300,7 +305,7 @@ Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* t
 Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy, bool deletes) {
   if (!strategy.merge) {
     if (deletes) return original;
-    if (to_object_) strip(patch, false);
+    if (to_object_) strip(patch, Destination::replaced);
     return patch;
   }
   SKIFF_TRY(const ElementType kind, element_type_of(original.items(), patch.items()));
@@ -354,7 +359,7 @@ Result<void> Merger::apply_list_directives(List& original, List& patch,
     original = std::move(patch);
     patch.clear();
     if (to_object_) {
-      for (Value& v : original) strip(v, false);
+      for (Value& v : original) strip(v, Destination::replaced);
     }
   } else if (!deleted.empty()) {
     std::erase_if(original,
@@ -377,7 +382,7 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
         positions.emplace(identity(element, strategy.merge_key), original.size());
     if (added) {
       original.push_back(std::move(element));
-      if (to_object_) strip(original.back(), true);
+      if (to_object_) strip(original.back(), Destination::replaced);
       continue;
     }
     Value& live = original[found->second];

@@ -50,11 +50,11 @@ def test_invalid_utf8_is_replaced(admin):
     assert admin.expect(200, "PATCH", CORE + "configmaps/b", b'{"data":{"a":"\xff"}}')["data"] == {"a": "\ufffd"}
 
 
-def test_a_directive_in_a_new_map_is_applied(admin, either):
+def test_a_new_map_with_a_directive_is_dropped(admin):
     admin.post(CORE + "configmaps", "empty")
     patch = {"data": {"$patch": "replace", "a": "b"}}
     data = admin.expect(200, "PATCH", CORE + "configmaps/empty", patch, headers=STRATEGIC).get("data")
-    assert data == either(None, {"a": "b"})
+    assert data is None
 
 
 def test_empty_is_not_a_change(admin, either):
@@ -97,16 +97,16 @@ def test_an_init_container_runs_again(admin, either):
         admin.expect(status, "PATCH", CORE + "pods/a/status", patch)
 
 
-def test_null_removes_a_key_from_a_replaced_value(admin, either):
+def test_null_in_a_replaced_value_is_a_zero(admin):
     admin.post(CORE + "limitranges", "null", spec={"limits": [{"type": "Pod"}]})
     patch = {"spec": {"limits": [{"type": "Pod", "max": {"cpu": None, "memory": "1"}}]}}
     spec = admin.expect(200, "PATCH", CORE + "limitranges/null?dryRun=All", patch, headers=STRATEGIC)["spec"]
-    assert spec["limits"][0]["max"].get("cpu") == either("0", None)
+    assert spec["limits"][0]["max"].get("cpu") == "0"
     budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
     admin.post(budgets, "null", spec={"selector": {"matchLabels": {"a": "1"}}})
     patch = {"spec": {"selector": {"matchLabels": {"a": None, "b": "1"}}}}
     spec = admin.expect(200, "PATCH", budgets + "/null", patch, headers=STRATEGIC)["spec"]
-    assert spec["selector"]["matchLabels"].get("a") == either("", None)
+    assert spec["selector"]["matchLabels"].get("a") == ""
 
 
 def test_an_empty_list_raises_the_generation_of_a_network_policy(admin):

@@ -10,7 +10,7 @@ using namespace skiff;
 using namespace skiff::api;
 
 // Rows agree with k8s.io/apimachinery v0.35 pkg/util/strategicpatch, but for what upstream leaves
-// to its typed decoder to drop: directives and nulls in what a patch adds.
+// to its typed decoder to drop: directives in what a patch adds.
 namespace {
 
 Value json(std::string_view text) {
@@ -144,7 +144,8 @@ TEST_CASE("strategic merge: lists of objects") {
       {R"({"items":[{"name":"a","args":["x"]}]})", R"({"items":[{"name":"a","args":["y"]}]})",
        R"({"items":[{"name":"a","args":["y"]}]})"},
       {R"({"atomic":[{"name":"a"}]})", R"({"atomic":[{"name":"b","value":null}]})",
-       R"({"atomic":[{"name":"b"}]})"},
+       R"({"atomic":[{"name":"b","value":null}]})"},
+      {"{}", R"({"labels":{"$patch":"replace","a":"1"}})", "{}"},
       {"{}", R"({"items":[{"name":"a","value":null},{"$patch":"delete","name":"b"}]})",
        R"({"items":[{"name":"a"}]})"},
       {R"({"items":[{"name":"a"}]})", R"({"items":[{"value":"x"}]})",
