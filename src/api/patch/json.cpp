@@ -69,18 +69,14 @@ Error bad_index(std::string_view op, const Pointer& path) {
 
 Result<Pointer> JsonPatch::parse_pointer(std::string_view text) {
   Pointer pointer{std::string(text), {}};
-  const auto invalid_pointer = [&] {
-    return bad_request("invalid JSON pointer \"" + pointer.text +
-                       "\": it must be empty or begin with '/', and '~' must be written '~0'");
-  };
-  if (!text.empty() && text[0] != '/') return invalid_pointer();
+  if (!text.empty() && text[0] != '/')
+    return invalid("invalid JSON pointer \"" + pointer.text +
+                   "\": it must be empty or begin with '/'");
   for (std::size_t i = 0; i < text.size(); ++i) {
     const char c = text[i];
     if (c == '/') {
       pointer.tokens.emplace_back();
-    } else if (c == '~') {
-      if (i + 1 == text.size() || (text[i + 1] != '0' && text[i + 1] != '1'))
-        return invalid_pointer();
+    } else if (text.substr(i, 2) == "~0" || text.substr(i, 2) == "~1") {
       pointer.tokens.back() += text[++i] == '0' ? '~' : '/';
     } else {
       pointer.tokens.back() += c;
@@ -99,12 +95,11 @@ Result<Pointer> JsonPatch::pointer_of(const Value& operation, std::string_view m
   return parse_pointer(pointer->as_string());
 }
 
-// RFC 6901, section 4: digits without a leading zero. As upstream, a negative index counts from the
-// end of `size` positions.
+// As upstream, an index may have leading zeros, and a negative one counts from the end of `size`
+// positions.
 std::optional<std::size_t> JsonPatch::index_of(std::string_view token, std::size_t size) noexcept {
   const bool from_end = token.starts_with('-');
   if (from_end) token.remove_prefix(1);
-  if (token.empty() || (token.size() > 1 && token[0] == '0')) return std::nullopt;
   const auto index = parse_integer<std::size_t>(token);
   if (!index || *index > size) return std::nullopt;
   const std::size_t position = from_end ? size - *index : *index;

@@ -11,7 +11,7 @@ namespace strategic {
 namespace {
 
 Error expected(std::string_view what, const Value& got) {
-  return bad_request("expected a " + std::string(what) + ", but received " + to_json(got));
+  return unmergeable("expected a " + std::string(what) + ", but received " + to_json(got));
 }
 
 // The name after the slash of `$setElementOrder/name`.
@@ -81,8 +81,8 @@ Result<void> check_order(const Value& list, const Value& order, std::string_view
     const std::string wanted = identity(element, merge_key);
     while (at < order.size() && identity(order[at], merge_key) != wanted) ++at;
     if (at++ < order.size()) continue;
-    return invalid("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
-                   std::string(kSetOrder) + " list:\n" + to_json(order) + "\n");
+    return unmergeable("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
+                       std::string(kSetOrder) + " list:\n" + to_json(order) + "\n");
   }
   return {};
 }
@@ -157,10 +157,7 @@ Result<Value> Merger::object(Value original, Value patch, const Type* type) {
       return patch;
     }
     if (kind == "delete") return Value::object();
-    if (kind != "merge") {
-      return bad_request("unknown patch type: " + kind + " in map: " + to_json(patch));
-    }
-    patch.erase(kPatch);
+    return unmergeable("unknown patch type: " + kind + " in map: " + to_json(patch));
   }
   if (original.is_null()) original = Value::object();
   SKIFF_CHECK(retain_keys(original, patch));
@@ -325,7 +322,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
     return arrange(std::move(merged), wanted, live, "");
   }
   const std::string_view key = strategy.merge_key;
-  if (key.empty()) return invalid("cannot merge lists without merge key");
+  if (key.empty()) return unmergeable("cannot merge lists without merge key");
   SKIFF_CHECK(apply_list_directives(merged, elements, key));
   const Order wanted(elements, key);
   const Order live(merged, key);
@@ -349,9 +346,9 @@ Result<void> Merger::apply_list_directives(List& original, List& patch,
     } else if (kind == "replace") {
       replace = true;
     } else if (kind == "merge") {
-      return bad_request("merging lists cannot yet be specified in the patch");
+      return unmergeable("merging lists cannot yet be specified in the patch");
     } else {
-      return bad_request("unknown patch type: " + kind + " in map: " + to_json(element));
+      return unmergeable("unknown patch type: " + kind + " in map: " + to_json(element));
     }
   }
   std::erase_if(patch, [](const Value& element) { return element.has(kPatch); });

@@ -10,8 +10,8 @@ Result<Strategy> strategy_of(const Type* type, std::string_view member) {
   if (field == nullptr) {
     const auto dot = type->name.rfind('.');
     const auto name = dot == std::string_view::npos ? type->name : type->name.substr(dot + 1);
-    return invalid("unable to find api field in struct " + std::string(name) +
-                   " for the json field " + to_json(Value(member)));
+    return unmergeable("unable to find api field in struct " + std::string(name) +
+                       " for the json field " + to_json(Value(member)));
   }
   return Strategy{.type = field->type,
                   .merge = field->merge,
@@ -31,7 +31,7 @@ Result<ElementType> element_type_of(std::span<const Value> a, std::span<const Va
         first = type;
         found = v.is_object() ? ElementType::maps : ElementType::scalars;
       } else if (type != first) {
-        return invalid("list element types are not identical: " + to_json(v));
+        return unmergeable("list element types are not identical: " + to_json(v));
       }
     }
   }
@@ -43,8 +43,8 @@ std::string identity(const Value& element, std::string_view merge_key) {
 }
 
 Error missing_merge_key(const Value& element, std::string_view merge_key) {
-  return invalid("map: " + to_json(element) +
-                 " does not contain declared merge key: " + std::string(merge_key));
+  return unmergeable("map: " + to_json(element) +
+                     " does not contain declared merge key: " + std::string(merge_key));
 }
 
 Order::Order(std::span<const Value> list, std::string_view merge_key) : merge_key_(merge_key) {

@@ -39,6 +39,8 @@ Result<ElementType> element_type_of(std::span<const Value> a, std::span<const Va
 // Values of different types never have the same text.
 std::string identity(const Value& element, std::string_view merge_key);
 
+// Upstream has no status for these errors, and so answers 500.
+inline Error unmergeable(std::string message) { return {Code::internal, std::move(message)}; }
 Error missing_merge_key(const Value& element, std::string_view merge_key);
 
 // The first position of each identity in a list.

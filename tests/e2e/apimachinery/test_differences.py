@@ -8,14 +8,14 @@ STRATEGIC = {"Content-Type": "application/strategic-merge-patch+json"}
 CONTAINERS = [{"name": "a", "image": "a"}]
 
 
-def test_malformed_patches_get_client_errors(admin, either):
+def test_malformed_patches(admin, either):
     admin.post(CORE + "configmaps", "a")
     path = CORE + "configmaps/a"
     admin.expect(500, "PATCH", path, {"metadata": {"resourceVersion": "x"}})
-    admin.expect(either(200, 400), "PATCH", path, b"null", headers=STRATEGIC)
-    admin.expect(either(400, 200), "PATCH", path, {"apiVersion": None})
+    admin.expect(200, "PATCH", path, b"null", headers=STRATEGIC)
+    admin.expect(400, "PATCH", path, {"apiVersion": None})
     patch = [{"op": "add", "path": "metadata/labels", "value": {}}]
-    admin.expect(either(200, 400), "PATCH", path, patch, headers={"Content-Type": "application/json-patch+json"})
+    admin.expect(either(200, 422), "PATCH", path, patch, headers={"Content-Type": "application/json-patch+json"})
 
 
 def test_a_create_with_a_resource_version_is_refused(admin):

@@ -202,3 +202,42 @@ def test_warnings(admin, kind, fields, text):
 def test_an_update_without_a_change_has_warnings_too(admin):
     service = admin.post(CORE + "services", "warned", spec={"externalName": "a.io", "ports": [{"port": 1}]})
     assert "spec.externalName" in admin.request("PUT", CORE + "services/warned", service).warnings[0]
+
+
+@pytest.fixture(scope="module")
+def patched(admin):
+    admin.post("/apis/apps/v1/namespaces/default/deployments", "patched", spec=workload())
+    return "/apis/apps/v1/namespaces/default/deployments/patched"
+
+
+def containers(*items, **directives):
+    return {"spec": {"template": {"spec": {"containers": list(items), **directives}}}}
+
+
+IMAGE = "/spec/template/spec/containers/00/image"
+MISORDERED = containers({"name": "a"}, **{"$setElementOrder/containers": [{"name": "b"}]})
+
+
+@pytest.mark.parametrize(
+    "media_type, patch, status",
+    [
+        ("strategic-merge-patch+json", containers({"image": "b"}), 500),
+        ("strategic-merge-patch+json", containers({"$patch": "merge"}), 500),
+        ("strategic-merge-patch+json", containers("a"), 500),
+        ("strategic-merge-patch+json", MISORDERED, 500),
+        ("strategic-merge-patch+json", {"spec": {"$patch": "merge"}}, 500),
+        ("strategic-merge-patch+json", {"spec": {"$retainKeys": 1}}, 400),
+        ("strategic-merge-patch+json", containers([]), 500),
+        ("merge-patch+json", b"null", 400),
+        ("merge-patch+json", {"kind": None}, 200),
+        ("json-patch+json", b"null", 200),
+        ("json-patch+json", [{"op": "replace", "path": IMAGE, "value": "b"}], 200),
+        ("json-patch+json", [{"op": "test", "path": "/metadata/a~b", "value": None}], 200),
+        ("json-patch+json", [{"op": "remove", "path": "spec"}], 422),
+        ("json-patch+json", [{"op": "test", "path": "/kind", "value": "Deployment", "note": ""}], 422),
+        ("apply-patch+yaml", b"{apiVersion: apps/v1, kind: Deployment, kind: Deployment}", 400),
+    ],
+)
+def test_the_status_of_an_odd_patch(admin, patched, media_type, patch, status):
+    path = patched + "?dryRun=All&fieldManager=a&fieldValidation=Strict"
+    admin.expect(status, "PATCH", path, patch, {"Content-Type": "application/" + media_type})

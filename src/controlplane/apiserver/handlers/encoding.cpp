@@ -77,7 +77,7 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
   auto parsed = json ? parse_json_body(request.body, duplicates)
                      : api::parse_yaml(request.body, {}, duplicates);
   for (std::string& d : *duplicates) {
-    d = json ? "duplicate field \"" + d + "\"" : "yaml: unmarshal errors:\n  " + d;
+    if (json) d = "duplicate field \"" + d + "\"";
   }
   if (parsed) return std::move(*parsed);
   if (parsed.error().code != Code::bad_request) return parsed.error();

@@ -112,6 +112,18 @@ Result<bool> read_force(const http::Query& query, bool is_apply) {
   return http::is_on(query, "force");
 }
 
+// Adds the members that no operation of a JSON patch has.
+void report_unknown_members(const Value& operations, std::vector<std::string>& problems) {
+  constexpr std::size_t kMaxReports = 100;
+  for (std::size_t i = 0; i < operations.items().size(); ++i) {
+    for (const api::Member& m : operations[i].members()) {
+      if (m.name == "op" || m.name == "path" || m.name == "from" || m.name == "value") continue;
+      if (problems.size() >= kMaxReports) return;
+      problems.push_back(fmt::format(R"(unknown field "[{}].{}")", i, std::string_view(m.name)));
+    }
+  }
+}
+
 Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
   const bool is_apply = type == api::PatchType::apply;
@@ -121,7 +133,11 @@ Result<Value> parse_patch(const http::Request& request, api::PatchType type,
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }
   for (std::string& d : duplicates) {
-    d = is_apply ? "yaml: unmarshal errors:\n  " + d : "duplicate field \"" + d + "\"";
+    if (!is_apply) d = "duplicate field \"" + d + "\"";
+  }
+  if (type == api::PatchType::json) {
+    report_unknown_members(*parsed, duplicates);
+    for (std::string& d : duplicates) d.insert(0, "json patch ");
   }
   return parsed;
 }

@@ -59,7 +59,8 @@ Result<void> report_strict_errors(const Target& target, const Value& doc,
     return {};
   }
   const std::string reason = "strict decoding error: " + join(problems, ", ");
-  return patch ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
+  const bool merged = patch && patch->patch_type != api::PatchType::apply;
+  return merged ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
 }
 
 // Checks kind and apiVersion, and sets them where the request may leave them out.
@@ -73,6 +74,8 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
     const Value& given = doc[field];
     const auto& text = given.as_string();
     if (text == expected) continue;
+    if (merged && !ignored && !required && text.empty() && expected == api_version)
+      return bad_request("a patch must not remove apiVersion");
     std::string reason;
     if (!given.is_string() && !given.is_null()) {
       reason = fmt::format("{} must be a string", field);

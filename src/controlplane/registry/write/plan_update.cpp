@@ -464,6 +464,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   Value& doc = plan.document;
   if (!scale && keys::converts(served)) to_served(served, doc);
   const Value& patch = write.object;
+  if (patch.is_null() && write.patch_type != api::PatchType::merge) return {};
   if (mentions_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = plan.decoded->managed_fields();
     SKIFF_TRY(Value list,

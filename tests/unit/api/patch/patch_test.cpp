@@ -116,9 +116,7 @@ TEST_CASE("JSON patch, further cases") {
       {R"([{"op":"add","path":"/a/b/4","value":1}])",
        "!error in add for path: '/a/b/4': Unable to access invalid index: 4: invalid index "
        "referenced"},
-      {R"([{"op":"add","path":"/a/b/01","value":1}])",
-       "!error in add for path: '/a/b/01': Unable to access invalid index: 01: invalid index "
-       "referenced"},
+      {R"([{"op":"test","path":"/a/b/01","value":2}])", doc},
       {R"([{"op":"copy","from":"/zz","path":"/y"}])",
        "!copy operation does not apply: doc is missing from path: /zz: missing value"},
       {R"([{"op":"move","from":"/a","path":"/a/b/0"}])",
@@ -126,11 +124,8 @@ TEST_CASE("JSON patch, further cases") {
       {R"([{"op":"add","path":"/l/-","value":1},{"op":"test","path":"/n","value":1}])",
        "!testing value /n failed: test failed"},
       {R"([{"op":"add","path":"a","value":1}])",
-       "!invalid JSON pointer \"a\": it must be empty or begin with '/', and '~' must be written "
-       "'~0'"},
-      {R"([{"op":"add","path":"/~2","value":1}])",
-       "!invalid JSON pointer \"/~2\": it must be empty or begin with '/', and '~' must be "
-       "written '~0'"},
+       "!invalid JSON pointer \"a\": it must be empty or begin with '/'"},
+      {R"([{"op":"test","path":"/a/f~g","value":2}])", doc},
       {R"([{"op":"test","path":"/l"}])", "!testing value /l failed: test failed"},
       {R"([{"op":"move","path":"/x"}])",
        "!a JSON patch operation \"move\" needs a string \"from\""},

@@ -103,7 +103,7 @@ TEST_CASE("strategic merge: objects, maps and scalars") {
        R"({"labels":{"b":"2"}})"},
       {R"({"labels":{"a":"1"}})", R"({"labels":{"$patch":"delete"}})", R"({"labels":{}})"},
       {R"({"labels":{"a":"1"}})", R"({"labels":{"$patch":"merge","b":"2"}})",
-       R"({"labels":{"a":"1","b":"2"}})"},
+       R"(!unknown patch type: merge in map: {"$patch":"merge","b":"2"})"},
       {"{}", R"({"labels":{"$patch":"delete"}})", "{}"},
       {R"({"name":"a"})", R"({"$patch":"replace","name":"b"})", R"({"name":"b"})"},
       {R"({"name":"a"})", R"({"$patch":"delete"})", "{}"},

@@ -16,6 +16,14 @@ inline bool is_upstream_internal_error(std::string_view body) {
       "is invalid: [target.",
       "spec.healthCheckNodePort: Invalid value",
       "invalid name of a RuntimeClass",
+      "unknown patch type",
+      "merging lists cannot yet",
+      "cannot merge lists",
+      "does not contain declared merge key",
+      "The order in patch list",
+      "list element types are not identical",
+      "unable to find api field",
+      ", but received ",
   };
   return std::ranges::any_of(
       kMessages, [&](std::string_view message) { return body.find(message) != body.npos; });
