@@ -241,3 +241,21 @@ MISORDERED = containers({"name": "a"}, **{"$setElementOrder/containers": [{"name
 def test_the_status_of_an_odd_patch(admin, patched, media_type, patch, status):
     path = patched + "?dryRun=All&fieldManager=a&fieldValidation=Strict"
     admin.expect(status, "PATCH", path, patch, {"Content-Type": "application/" + media_type})
+
+
+@pytest.mark.parametrize(
+    "path, accept, status",
+    [
+        ("serviceaccounts/default?export=true", "", 400),
+        ("serviceaccounts/default?export=false", "", 200),
+        ("serviceaccounts?includeObject=Other", "", 200),
+        ("serviceaccounts?includeObject=Other", "application/json;as=Table;g=meta.k8s.io;v=v1", 400),
+        ("serviceaccounts", "text/yaml", 406),
+        ("serviceaccounts", "application/json;g=meta.k8s.io;v=v1", 406),
+        ("serviceaccounts", "application/json;stream=other", 406),
+        ("serviceaccounts", "application/json;q=0", 200),
+        ("pods/absent/exec?dryRun=All&command=a&stdout=1", "", 400),
+    ],
+)
+def test_the_status_of_an_odd_read(admin, path, accept, status):
+    assert admin.request("GET", CORE + path, headers={"Accept": accept}).status == status

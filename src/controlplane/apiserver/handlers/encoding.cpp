@@ -88,7 +88,9 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
 Result<ResponseFormat> response_format(const Context& c, WallTime now) {
   ResponseFormat format;
   SKIFF_TRY(format.form, negotiate(c.request, true, protobuf::supports_resource(*c.resource)));
-  SKIFF_TRY(format.include, parse_include(c.request.query.get("includeObject")));
+  if (format.form.shape == Shape::table) {
+    SKIFF_TRY(format.include, parse_include(c.request.query.get("includeObject")));
+  }
   format.resource = c.resource;
   if (const api::Subresource* sub = c.resource->subresource(c.info.subresource)) {
     // A Scale or Eviction has no columns of the object it belongs to.

@@ -195,6 +195,8 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
+  if (!c->info.name.empty() && http::is_on(c->request.query, "export"))
+    co_return bad_request("the parameter export is no longer supported");
   const store::Revision past =
       c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
   if (past > 0) SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &options));

@@ -156,6 +156,8 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
     done = session.error();
   } else if (c->info.subresource == "log") {
     done = co_await handlers_.pod_log.serve(c.get(), exchange);
+  } else if (c->request.query.has("dryRun")) {
+    done = bad_request("dryRun is not supported");
   } else {
     Result<api::Value> options = co_await admit_connection(&registry_, c.get());
     if (!options) {

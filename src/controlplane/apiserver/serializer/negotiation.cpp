@@ -14,9 +14,7 @@ std::optional<Encoding> encoding_of(std::string_view type) {
   if (type == "application/json" || type == "*/*" || type == "application/*" || type.empty()) {
     return Encoding::json;
   }
-  if (type == "application/yaml" || type == "application/x-yaml" || type == "text/yaml") {
-    return Encoding::yaml;
-  }
+  if (type == "application/yaml") return Encoding::yaml;
   return std::nullopt;
 }
 
@@ -28,7 +26,11 @@ std::optional<Form> form_of(const http::MediaRange& range, bool protobuf) {
   if (!encoding) return std::nullopt;
   Form form;
   form.encoding = *encoding;
-  if (as.empty()) return form;
+  form.pretty = range.parameter("pretty") == "1";
+  const std::string_view stream = range.parameter("stream");
+  if (!stream.empty() && (stream != "watch" || form.encoding == Encoding::yaml))
+    return std::nullopt;
+  if (as.empty() && range.parameter("g").empty() && range.parameter("v").empty()) return form;
   const bool beta = range.parameter("v") == "v1beta1";
   if (range.parameter("g") != "meta.k8s.io" || (range.parameter("v") != "v1" && !beta)) {
     return std::nullopt;
@@ -68,7 +70,7 @@ Result<Form> negotiate(const http::Request& request, bool transforms, bool proto
     form.emplace();
   } else {
     for (const http::MediaRange& range : http::parse_accept(accept)) {
-      if (range.quality > 0) form = form_of(range, protobuf);
+      form = form_of(range, protobuf);
       if (form && !transforms && form->shape != Shape::object) form.reset();
       if (form) break;
     }
@@ -78,7 +80,7 @@ Result<Form> negotiate(const http::Request& request, bool transforms, bool proto
     if (protobuf) accepted += ", " + std::string(kProtobuf);
     return Error{Code::not_acceptable, std::move(accepted)};
   }
-  form->pretty = wants_pretty(request);
+  form->pretty = form->pretty || wants_pretty(request);
   return *form;
 }
 
