@@ -259,3 +259,12 @@ def test_the_status_of_an_odd_patch(admin, patched, media_type, patch, status):
 )
 def test_the_status_of_an_odd_read(admin, path, accept, status):
     assert admin.request("GET", CORE + path, headers={"Accept": accept}).status == status
+
+
+def test_field_selectors(admin):
+    admin.post(CORE + "pods", "hosted", spec={"nodeName": "host", "containers": CONTAINERS})
+    assert admin.names("pod", fieldSelector="spec.host=host") == ["hosted"]
+    assert "cluster-admin" in admin.names("clusterrole", fieldSelector="metadata.namespace=")
+    assert not admin.names("clusterrole", fieldSelector="metadata.namespace=default")
+    admin.expect(400, "GET", "/api/v1/nodes?fieldSelector=metadata.namespace=")
+    admin.expect(400, "GET", "/api/v1/namespaces?fieldSelector=name=default")

@@ -34,7 +34,6 @@ constexpr Selectable kSelectable[] = {
     {"", "pods", "status.nominatedNodeName", {"status", "nominatedNodeName"}},
     {"", "nodes", "spec.unschedulable", {"spec", "unschedulable"}, "false"},
     {"", "namespaces", "status.phase", {"status", "phase"}},
-    {"", "namespaces", "name", {"metadata", "name"}},
     {"", "secrets", "type", {"type"}},
     {"", "services", "spec.clusterIP", {"spec", "clusterIP"}},
     {"", "services", "spec.type", {"spec", "type"}},
@@ -155,17 +154,19 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
   SKIFF_CHECK(check_requirements(parsed.requirements().size()));
   for (const auto& r : parsed.requirements()) {
     FieldTest test;
-    test.label = r.field;
+    test.label = r.field == "spec.host" && served.is("", "pods") ? kNodeName : r.field;
     test.value = r.value;
     test.equal = r.equal;
     bool has_selectable_fields = false;
+    const Selectable* found = find_selectable(served, test.label, has_selectable_fields);
     if (r.field == "metadata.name") {
       test.path = {"metadata", "name"};
-    } else if (r.field == "metadata.namespace" && served.namespaced) {
+    } else if (r.field == "metadata.namespace" &&
+               (served.namespaced || !(has_selectable_fields || served.custom))) {
       test.path = {"metadata", "namespace"};
     } else if (const auto* own = find_custom(served, r.field)) {
       test.path.assign(own->path.begin(), own->path.end());
-    } else if (const Selectable* found = find_selectable(served, r.field, has_selectable_fields)) {
+    } else if (found) {
       for (const std::string_view step : found->path) {
         if (!step.empty()) test.path.push_back(step);
       }
@@ -248,7 +249,8 @@ store::Range Selection::range(const api::Resource& served, std::string_view ns) 
   const std::string* name = nullptr;
   for (const FieldTest& test : fields_) {
     if (!test.equal || test.value.empty()) continue;
-    if (test.label == "metadata.namespace" && ns.empty()) wanted_ns = test.value;
+    if (test.label == "metadata.namespace" && ns.empty() && served.namespaced)
+      wanted_ns = test.value;
     if (test.label == "metadata.name") name = &test.value;
   }
   if (name && (!served.namespaced || !wanted_ns.empty())) {
