@@ -268,3 +268,22 @@ def test_field_selectors(admin):
     assert not admin.names("clusterrole", fieldSelector="metadata.namespace=default")
     admin.expect(400, "GET", "/api/v1/nodes?fieldSelector=metadata.namespace=")
     admin.expect(400, "GET", "/api/v1/namespaces?fieldSelector=name=default")
+
+
+def test_a_list_from_any_version_ignores_its_limit(admin):
+    listed = admin.expect(200, "GET", "/api/v1/namespaces?resourceVersion=0&limit=1")
+    assert len(listed["items"]) > 1 and "continue" not in listed["metadata"]
+
+
+def test_the_initial_events_of_every_watch_end_with_a_bookmark(admin):
+    query = {"resourceVersion": "0", "fieldSelector": "metadata.name=default"}
+    events = admin.watch("serviceaccount", allowWatchBookmarks=True, **query)
+    assert next(events)["type"] == "ADDED"
+    assert next(events)["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
+
+
+def test_a_streaming_list_reports_a_future_version_as_an_event(admin):
+    query = {"sendInitialEvents": True, "resourceVersionMatch": "NotOlderThan"}
+    event = next(admin.watch("serviceaccount", resourceVersion=999999, **query))
+    assert (event["type"], event["object"]["code"]) == ("ERROR", 504)
+    admin.expect(422, "GET", admin.path("serviceaccount", watch=True, **query, **{"continue": "a"}))

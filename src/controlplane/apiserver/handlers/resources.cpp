@@ -58,6 +58,8 @@ Result<registry::ListOptions> read_options(const http::Query& q) {
   o.continue_token = q.get("continue");
   SKIFF_TRY(const auto limit, integer_parameter(q, "limit"));
   o.limit = limit.value_or(0);
+  // Upstream's watch cache ignores the limit here. The page still ends at its size in bytes.
+  if (o.limit > 0 && o.resource_version == "0" && o.continue_token.empty()) o.limit = INT32_MAX;
   SKIFF_CHECK(integer_parameter(q, "timeoutSeconds"));
   if (q.has("sendInitialEvents")) {
     api::FieldErrors problems;

@@ -360,6 +360,7 @@ Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, R
   w.options.resource_version_match = q.get("resourceVersionMatch");
   w.options.label_selector = q.get("labelSelector");
   w.options.field_selector = q.get("fieldSelector");
+  w.options.continue_token = q.get("continue");
   if (!c.info.name.empty()) {  // /api/v1/watch/.../NAME
     // The authorized name is escaped and comes first, so that no other text can alter its term.
     api::FieldSelector named;
@@ -408,7 +409,9 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
     co_await registry_.store().page_in(registry::key_range(target), 0, detail);
   }
   auto watcher = allowed ? registry_.watch(target, request.options, detail) : allowed.error();
-  if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
+  // A resourceVersion that is too old or too new is reported as an event.
+  if (!watcher && watcher.error().code != Code::expired && watcher.error().code != Code::timeout)
+    co_return watcher.error();
   std::unique_ptr<WatchSocket> socket;
   if (http::is_websocket_request(c->request)) {
     SKIFF_CO_TRY(socket, co_await WatchSocket::accept(env_, c, exchange, format.form.encoding));

@@ -205,6 +205,9 @@ Result<void> check_options(const ListOptions& o) {
       return reject("resourceVersionMatch",
                     "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
     }
+    if (!o.continue_token.empty())
+      return reject("resourceVersionMatch",
+                    "resourceVersionMatch is forbidden when continue is provided");
   } else if (!match.empty()) {
     return reject("resourceVersionMatch",
                   "resourceVersionMatch is forbidden for watch unless sendInitialEvents is "
@@ -260,7 +263,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
     if (events.error().code != Code::expired) return events.error();
     return watch_expired(requested, core.store.window());
   }
-  const bool initial_bookmark = options.send_initial_events.value_or(false) && options.bookmarks;
+  const bool initial_bookmark = list_first && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
       core, CurrentResource(core.catalog, target.resource), std::move(selection),
       std::move(*events), std::move(initial), known, options.bookmarks, initial_bookmark));
