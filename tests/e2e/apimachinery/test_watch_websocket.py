@@ -125,8 +125,8 @@ def test_errors_come_before_the_upgrade():
     Watch(path="/api/v1/nothings", status=404)
 
 
-def test_no_origin_is_needed():
-    Watch(Origin="").event("ADDED")
+def test_an_origin_is_needed():
+    Watch(Origin="", status=403)
 
 
 def test_kubectl_proxy_passes_it_on(api_server):

@@ -63,6 +63,9 @@ class WatchSocket {
 Task<Result<std::unique_ptr<WatchSocket>>> WatchSocket::accept(Env env, Context* c,
                                                                http::Exchange* exchange,
                                                                Encoding encoding) {
+  // As upstream, any origin is accepted, but there must be one.
+  if (c->request.headers.get("Origin").empty())
+    co_return Error{Code::forbidden, "a watch over WebSocket needs an Origin header"};
   // A watch has no subprotocol of its own. A client that sends its token as one must offer another
   // for the server to confirm.
   const auto offers = http::offers_of(c->request.headers, "Sec-WebSocket-Protocol");
