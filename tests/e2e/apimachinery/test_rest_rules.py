@@ -287,3 +287,13 @@ def test_a_streaming_list_reports_a_future_version_as_an_event(admin):
     event = next(admin.watch("serviceaccount", resourceVersion=999999, **query))
     assert (event["type"], event["object"]["code"]) == ("ERROR", 504)
     admin.expect(422, "GET", admin.path("serviceaccount", watch=True, **query, **{"continue": "a"}))
+
+
+def test_scaling_gives_no_manager_to_a_count_that_has_none(admin):
+    def managers_after_scaling(name, **spec):
+        admin.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": workload(**spec)})
+        admin.expect(200, "PATCH", admin.path("deployment", name, subresource="scale"), {"spec": {"replicas": 3}})
+        return [one.get("subresource") for one in admin.get("deployment", name)["metadata"]["managedFields"]]
+
+    assert managers_after_scaling("unmanaged") == [None]
+    assert managers_after_scaling("managed", replicas=2) == [None, "scale"]

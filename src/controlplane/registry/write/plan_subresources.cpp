@@ -7,8 +7,10 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/null_fields.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "storage/custom_versions.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/managed_fields.hpp"
@@ -105,6 +107,21 @@ const std::vector<std::string>& replicas_path(const api::Resource& resource) {
   return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
 }
 
+// Whether a field manager owns the replica count, at its path in that manager's version.
+bool has_managed_replicas(const api::Resource& served, const store::Item& item) {
+  const Result<Value> entries = api::parse_stored_json(managed_fields_of(item));
+  if (!entries) return false;
+  for (const auto entry : api::ListView<api::metav1::ManagedFieldsEntry>(*entries)) {
+    const api::Resource* version =
+        served.custom ? find_version(served, entry.api_version()) : &served;
+    if (!version || replicas_path(*version).empty()) continue;
+    const Value* fields = &entry.fields_v1();
+    for (const std::string& name : replicas_path(*version)) fields = &(*fields)["f:" + name];
+    if (fields->is_object()) return true;
+  }
+  return false;
+}
+
 // As upstream, a patch finds this count in the Scale of an object that has none.
 constexpr std::int64_t kNoReplicas = INT32_MIN;
 
@@ -193,7 +210,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   changed.decoded = old;
   changed.document = std::move(doc);
   changed.managed_fields = plan.managed_fields;
-  if (!changed.managed_fields) {
+  // Upstream tracks the Scale as an object of its own, and so only once it has a manager.
+  if (!changed.managed_fields && has_managed_replicas(*target.resource, *item)) {
     SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
   }
   plan.op = put_op(call.resource, item->key, changed.document, managed_fields_after(changed),
