@@ -297,3 +297,12 @@ def test_scaling_gives_no_manager_to_a_count_that_has_none(admin):
 
     assert managers_after_scaling("unmanaged") == [None]
     assert managers_after_scaling("managed", replicas=2) == [None, "scale"]
+
+
+def test_the_endpoints_of_a_service_are_deleted_with_it(admin):
+    admin.post(CORE + "services", "manual", spec={"ports": [{"port": 1}]})
+    admin.post(CORE + "endpoints", "manual")
+    admin.expect(200, "DELETE", CORE + "services/manual?dryRun=All")
+    admin.expect(200, "GET", CORE + "endpoints/manual")
+    admin.expect(200, "DELETE", CORE + "services/manual")
+    admin.expect(404, "GET", CORE + "endpoints/manual")

@@ -196,6 +196,20 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
   co_return co_await write_result(core, target, plan, std::move(item));
 }
 
+// As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
+// gone, so a failure is only logged.
+Task<void> remove_endpoints(Core* core, const Target* service, WriteContext context) {
+  if (!core->find("", "endpoints", service->ns, service->name)) co_return;
+  Write removal{{Write::Type::remove},
+                {core->catalog.find("", "v1", "endpoints"), service->ns, service->name}};
+  context.recheck_access = nullptr;
+  const auto deleted =
+      co_await write_one(core, std::move(removal), std::move(context), Origin::continuation);
+  if (deleted || deleted.error().code == Code::not_found) co_return;
+  log::warn("registry", "failed to delete the Endpoints of a Service",
+            {{"namespace", service->ns}, {"name", service->name}, {"error", deleted.error()}});
+}
+
 }  // namespace
 
 Result<void> check_quorum(const Core& core) {
@@ -239,6 +253,8 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
         lock.reset();
         if (plan.continuation)
           co_return co_await continue_deletion(core, &write.target, &plan, context, *committed);
+        if (plan.removed && write.target.resource->is("", "services"))
+          co_await remove_endpoints(core, &write.target, context);
         co_return co_await write_result(core, &write.target, &plan, *committed);
       }
       if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {
