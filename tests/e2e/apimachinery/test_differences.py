@@ -136,12 +136,12 @@ def test_the_field_of_a_disabled_feature_is_dropped_silently(admin):
     assert (response.status, len(response.warnings)) == (201, 0)
 
 
-def test_a_ready_node_is_not_tainted(admin, either):
+def test_every_new_node_is_tainted(admin):
     node = admin.post("/api/v1/nodes", "a")
     assert node["spec"]["taints"], "a node that is not ready has no taint"
     ready = {"metadata": {"name": "b"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
     taints = admin.expect(201, "POST", "/api/v1/nodes", ready)["spec"].get("taints", [])
-    assert len(taints) == either(1, 0)
+    assert len(taints) == 1
 
 
 def test_the_job_status_rules_apply_to_every_client(admin):

@@ -32,7 +32,6 @@ std::string default_class(const Core& core, std::string_view group, std::string_
 Result<void> taint_unready_node(Call&, Value& doc) {
   constexpr std::string_view kKey = "node.kubernetes.io/not-ready";
   constexpr auto kEffect = api::corev1::TaintEffect::kNoSchedule;
-  if (api::is_ready(doc)) return {};
   const auto taints = api::edit<api::corev1::Node>(doc).spec().taints();
   const auto same = [&](api::corev1::Taint t) { return t.key() == kKey && t.effect() == kEffect; };
   if (!taints.find_if(same)) taints.add().set_key(kKey).set_effect(kEffect);
