@@ -25,7 +25,9 @@ def events_until_deleted(admin, kind, first):
 def test_the_event_of_a_removal_has_the_stored_object(admin):
     admin.post(CORE + "configmaps", "held", metadata={"finalizers": ["a.io/b"]}, data={"a": "stored"})
     marked = admin.expect(200, "DELETE", CORE + "configmaps/held")
-    last = admin.expect(200, "PATCH", CORE + "configmaps/held", {"metadata": {"finalizers": None}, "data": {"a": "new"}})
+    last = admin.expect(
+        200, "PATCH", CORE + "configmaps/held", {"metadata": {"finalizers": None}, "data": {"a": "new"}}
+    )
     assert (last["data"], last["metadata"].get("finalizers")) == ({"a": "new"}, None)
     types, (seen,) = events_until_deleted(admin, "configmap", marked)
     assert (types, seen["data"], seen["metadata"]["finalizers"]) == (["DELETED"], {"a": "stored"}, ["a.io/b"])
@@ -72,7 +74,9 @@ def test_a_pod_is_seen_terminating_before_it_is_gone(admin, name, node, phase, q
 def test_an_eviction_sets_its_condition_first(admin):
     first = admin.post(CORE + "pods", "evicted", spec={"containers": CONTAINERS})
     options = {"preconditions": {"resourceVersion": first["metadata"]["resourceVersion"]}}
-    admin.post(CORE + "pods/evicted/eviction", "evicted", apiVersion="policy/v1", kind="Eviction", deleteOptions=options)
+    admin.post(
+        CORE + "pods/evicted/eviction", "evicted", apiVersion="policy/v1", kind="Eviction", deleteOptions=options
+    )
     types, pods = events_until_deleted(admin, "pod", first)
     assert types == ["MODIFIED", "MODIFIED", "DELETED"]
     assert [one["type"] for one in pods[0]["status"]["conditions"]] == ["DisruptionTarget"]
@@ -181,11 +185,19 @@ DOTTED = {"name": "a.b"}
         ("replicaset", {"metadata": DOTTED, "spec": workload()}, "metadata.name"),
         ("replicationcontroller", {"metadata": DOTTED, "spec": workload(selector={"a": "b"})}, "metadata.name"),
         ("job", {"metadata": DOTTED, "spec": JOB}, "metadata.name"),
-        ("cronjob", {"metadata": DOTTED, "spec": {"schedule": "@daily", "jobTemplate": {"spec": JOB}}}, "metadata.name"),
+        (
+            "cronjob",
+            {"metadata": DOTTED, "spec": {"schedule": "@daily", "jobTemplate": {"spec": JOB}}},
+            "metadata.name",
+        ),
         ("job", {"spec": LARGE_JOB}, "completedIndexes"),
         ("statefulset", {"spec": workload(revisionHistoryLimit=-1)}, "spec.revisionHistoryLimit"),
         ("statefulset", {"spec": workload(volumeClaimTemplates=[{"metadata": {"name": "a"}, "spec": CLAIM}])}, "1500m"),
-        ("resourcequota", {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}}, "should be less than limits.cpu"),
+        (
+            "resourcequota",
+            {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}},
+            "should be less than limits.cpu",
+        ),
         ("serviceaccount", {"metadata": ENFORCED}, "enforce-mountable-secrets"),
         ("endpointslice", {"addressType": "FQDN"}, "FQDN"),
         ("runtimeclass", {"handler": "a", "scheduling": {"nodeSelector": {OLD_LABEL: "a"}}}, "scheduling.nodeSelector"),
@@ -291,7 +303,9 @@ def test_a_streaming_list_reports_a_future_version_as_an_event(admin):
 
 def test_scaling_gives_no_manager_to_a_count_that_has_none(admin):
     def managers_after_scaling(name, **spec):
-        admin.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": workload(**spec)})
+        admin.apply(
+            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": workload(**spec)}
+        )
         admin.expect(200, "PATCH", admin.path("deployment", name, subresource="scale"), {"spec": {"replicas": 3}})
         return [one.get("subresource") for one in admin.get("deployment", name)["metadata"]["managedFields"]]
 
