@@ -11,7 +11,7 @@ namespace strategic {
 namespace {
 
 Error expected(std::string_view what, const Value& got) {
-  return bad_request("expected a " + std::string(what) + ", but received " + to_json(got));
+  return unmergeable("expected a " + std::string(what) + ", but received " + to_json(got));
 }
 
 // The name after the slash of `$setElementOrder/name`.
@@ -48,18 +48,23 @@ class Merger {
   Budget repeated_{2U << 20U};  // bytes of elements that are merged into more than once
 };
 
-// Removes nulls and directives from `v`. With `drop` (there was no merge target), also removes
-// objects that contain $patch. Returns false if `v` itself must be removed.
-bool strip(Value& v, bool drop) {
+// Where a part of the patch goes that is not merged with anything.
+enum class Destination : std::uint8_t {
+  absent,    // nulls have nothing to remove, and an object with $patch has nothing to act on
+  replaced,  // nulls stay, and are decoded as zero values
+};
+
+// Removes the directives from `v`. Returns false if `v` itself must be removed.
+bool strip(Value& v, Destination destination) {
+  const bool absent = destination == Destination::absent;
   if (v.is_array()) {
-    std::erase_if(v.mutable_items(),
-                  [drop](Value& item) { return (drop && item.has(kPatch)) || !strip(item, drop); });
+    std::erase_if(v.mutable_items(), [&](Value& item) { return !strip(item, destination); });
   } else if (v.is_object()) {
-    if (drop && is_delete(v)) return false;
-    std::erase_if(v.mutable_members(), [drop](Member& m) {
-      return m.value.is_null() || m.name == kPatch || m.name == kRetainKeys ||
+    if (absent && v.has(kPatch)) return false;
+    std::erase_if(v.mutable_members(), [&](Member& m) {
+      return (absent && m.value.is_null()) || m.name == kPatch || m.name == kRetainKeys ||
              m.name.starts_with(kSetOrder) || m.name.starts_with(kDeleteFrom) ||
-             !strip(m.value, drop);
+             !strip(m.value, destination);
     });
   }
   return true;
@@ -76,8 +81,8 @@ Result<void> check_order(const Value& list, const Value& order, std::string_view
     const std::string wanted = identity(element, merge_key);
     while (at < order.size() && identity(order[at], merge_key) != wanted) ++at;
     if (at++ < order.size()) continue;
-    return invalid("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
-                   std::string(kSetOrder) + " list:\n" + to_json(order) + "\n");
+    return unmergeable("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
+                       std::string(kSetOrder) + " list:\n" + to_json(order) + "\n");
   }
   return {};
 }
@@ -152,10 +157,7 @@ Result<Value> Merger::object(Value original, Value patch, const Type* type) {
       return patch;
     }
     if (kind == "delete") return Value::object();
-    if (kind != "merge") {
-      return bad_request("unknown patch type: " + kind + " in map: " + to_json(patch));
-    }
-    patch.erase(kPatch);
+    return unmergeable("unknown patch type: " + kind + " in map: " + to_json(patch));
   }
   if (original.is_null()) original = Value::object();
   SKIFF_CHECK(retain_keys(original, patch));
@@ -263,15 +265,15 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   SKIFF_TRY(Value arranged,
             arrange(std::move(merged.mutable_items()), Order(order.items(), strategy.merge_key),
                     before, strategy.merge_key));
-  if (to_object_) strip(arranged, true);
+  if (to_object_ && live == nullptr) strip(arranged, Destination::absent);
   original.set(name, std::move(arranged));
   return {};
 }
 
 Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* type,
                             std::string_view name, Value patch, bool deletes) {
-  const auto replace = [&] {
-    if (to_object_ && (patch.is_null() || !strip(patch, true))) {
+  const auto replace = [&](Destination destination) {
+    if (to_object_ && (patch.is_null() || !strip(patch, destination))) {
       eraser.erase_later(name);
     } else {
       original.set(name, std::move(patch));
@@ -281,13 +283,13 @@ Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* t
   const bool mergeable =
       live != nullptr && live->type() == patch.type() && (patch.is_array() || patch.is_object());
   if (!mergeable) {
-    if (!deletes) replace();
+    if (!deletes) replace(Destination::absent);
     return {};
   }
   SKIFF_TRY(const Strategy strategy, strategy_of(type, name));
   if (patch.is_object()) {
     if (strategy.replace && !patch.has(kPatch)) {
-      replace();
+      replace(Destination::replaced);
       return {};
     }
     SKIFF_TRY(*live, object(std::move(*live), std::move(patch), strategy.type));
@@ -300,7 +302,7 @@ Result<void> Merger::member(Value& original, MemberEraser& eraser, const Type* t
 Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy, bool deletes) {
   if (!strategy.merge) {
     if (deletes) return original;
-    if (to_object_) strip(patch, false);
+    if (to_object_) strip(patch, Destination::replaced);
     return patch;
   }
   SKIFF_TRY(const ElementType kind, element_type_of(original.items(), patch.items()));
@@ -320,7 +322,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
     return arrange(std::move(merged), wanted, live, "");
   }
   const std::string_view key = strategy.merge_key;
-  if (key.empty()) return invalid("cannot merge lists without merge key");
+  if (key.empty()) return unmergeable("cannot merge lists without merge key");
   SKIFF_CHECK(apply_list_directives(merged, elements, key));
   const Order wanted(elements, key);
   const Order live(merged, key);
@@ -344,9 +346,9 @@ Result<void> Merger::apply_list_directives(List& original, List& patch,
     } else if (kind == "replace") {
       replace = true;
     } else if (kind == "merge") {
-      return bad_request("merging lists cannot yet be specified in the patch");
+      return unmergeable("merging lists cannot yet be specified in the patch");
     } else {
-      return bad_request("unknown patch type: " + kind + " in map: " + to_json(element));
+      return unmergeable("unknown patch type: " + kind + " in map: " + to_json(element));
     }
   }
   std::erase_if(patch, [](const Value& element) { return element.has(kPatch); });
@@ -354,7 +356,7 @@ Result<void> Merger::apply_list_directives(List& original, List& patch,
     original = std::move(patch);
     patch.clear();
     if (to_object_) {
-      for (Value& v : original) strip(v, false);
+      for (Value& v : original) strip(v, Destination::replaced);
     }
   } else if (!deleted.empty()) {
     std::erase_if(original,
@@ -377,7 +379,7 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
         positions.emplace(identity(element, strategy.merge_key), original.size());
     if (added) {
       original.push_back(std::move(element));
-      if (to_object_) strip(original.back(), true);
+      if (to_object_) strip(original.back(), Destination::replaced);
       continue;
     }
     Value& live = original[found->second];

@@ -17,6 +17,9 @@ struct Strategy {
   // For kinds that count other changes: whether an update raises metadata.generation.
   // `spec_changed` is the general rule's answer.
   bool (*raises_generation)(const Value& doc, const Value& old, bool spec_changed) = nullptr;
+  // An update that has `[]` or `{}` for a list or map raises the generation, although that is not
+  // stored. Upstream compares these kinds strictly, and operators must cope with it.
+  bool counts_empty_fields = false;
   // A new object without labels gets those of its pod template, after on_create (Job).
   bool inherits_labels = false;
   // PUT on an absent object creates it.
@@ -48,6 +51,8 @@ struct Strategy {
   void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;
   // Runs before each pass of the mutating admission plugins; `old` is null on create.
   void (*before_admission)(Call&, Value& doc, const Value* old) = nullptr;
+  // Adds fields that the writer then manages, unless it applies.
+  void (*before_tracking)(Value& doc) = nullptr;
   // Validation that needs more than the document. The rest is in the api module.
   void (*validate)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
@@ -76,7 +81,6 @@ inline constexpr std::string_view kTokenVolumePrefix = "kube-api-access-";
 bool mounts_token(api::corev1::Container container);
 
 Result<void> on_create(Call& call, Value& doc);
-Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
 void before_admission(Call& call, Value& doc, const Value* old);
 std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested);

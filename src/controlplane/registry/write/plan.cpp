@@ -59,7 +59,8 @@ Result<void> report_strict_errors(const Target& target, const Value& doc,
     return {};
   }
   const std::string reason = "strict decoding error: " + join(problems, ", ");
-  return patch ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
+  const bool merged = patch && patch->patch_type != api::PatchType::apply;
+  return merged ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
 }
 
 // Checks kind and apiVersion, and sets them where the request may leave them out.
@@ -73,6 +74,8 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
     const Value& given = doc[field];
     const auto& text = given.as_string();
     if (text == expected) continue;
+    if (merged && !ignored && !required && text.empty() && expected == api_version)
+      return bad_request("a patch must not remove apiVersion");
     std::string reason;
     if (!given.is_string() && !given.is_null()) {
       reason = fmt::format("{} must be a string", field);
@@ -310,16 +313,17 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
     const std::string_view spec = same_spec ? scan::find(plan.decoded->json(), {"spec"}) : "";
     // Later updates copy the document, so it must stay well below their limit.
     if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
-    op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect,
-                spec);
+    const std::string_view managed_fields =
+        plan.was_too_large ? std::string_view() : managed_fields_after(plan);
+    op = put_op(call.resource, std::move(key), plan.document, managed_fields, expect, spec);
   }));
   if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
   plan.op = std::move(op);
   return {};
 }
 
-store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last) {
-  Encoded encoded = encode(last, managed_fields_of(item));
+store::Op erase_op(const api::Resource& resource, const store::Item& item) {
+  Encoded encoded = without_revision(item.value);
   store::Op op;
   op.type = store::Op::Type::erase;
   op.key = item.key;
@@ -350,8 +354,8 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
   const auto& revision = metadata.resource_version();
   if (revision.empty() || revision == "0" || revision == was.resource_version()) return {};
   if (revision.find_first_not_of("0123456789") != std::string::npos) {
-    return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,
-                                 "must be the resourceVersion of an object that was read");
+    return Error{Code::internal,
+                 "metadata.resourceVersion is not a number: " + api::to_json(Value(revision))};
   }
   return errors::modified(resource, name);
 }
@@ -427,6 +431,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
 }
 
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  if (plan.admitted) return {};
   // A request for a token writes nothing, and has to be permitted all the same.
   const bool unchanged = !plan.op && plan.operation != Operation::create;
   plan.validation.only_hooks = unchanged || context.bootstrap;

@@ -61,6 +61,19 @@ void keep_system_fields(Value& doc, const Value& old) {
     metadata.set_deletion_grace_period_seconds(previous.deletion_grace_period_seconds());
 }
 
+// Whether `object`, which is not decoded yet, has an empty list or map outside its metadata.
+bool has_empty_field(const api::Type& type, const Value& object) {
+  return std::ranges::any_of(object.members(), [&](const api::Member& m) {
+    const api::Field* field = m.name == "metadata" ? nullptr : type.field(m.name);
+    if (!field || m.value.is_null()) return false;
+    const bool collection = field->kind == api::Kind::list || field->kind == api::Kind::map;
+    if (collection && m.value.empty()) return true;
+    if (!field->type) return false;
+    const auto has_one = [&](const Value& item) { return has_empty_field(*field->type, item); };
+    return collection ? std::ranges::any_of(m.value.items(), has_one) : has_one(m.value);
+  });
+}
+
 void update_generation(const api::Resource& resource, Value& doc, const Value& old) {
   const Strategy& strategy = strategy_of(resource);
   if (!strategy.has_generation && !strategy.raises_generation) return;
@@ -114,8 +127,14 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
   update_generation(call.resource, doc, old);
+  if (plan.has_empty_field)
+    edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (respond_if_unchanged(call, old, plan)) return {};
+  if (respond_if_unchanged(call, old, plan)) {
+    // The stored object is valid, but a client gets its warnings again.
+    if (call.context.warnings && !call.resource.custom) (void)check_document(call, doc, &old);
+    return {};
+  }
   SKIFF_CHECK(check_document(call, doc, &old));
   return replace(call, plan);
 }
@@ -288,6 +307,8 @@ bool is_builtin_status(const Target& target) {
 Result<void> decode_replacement(const Target& target, const api::Type& type,
                                 const WriteContext& context, const Write* patch, Plan& plan) {
   Value& doc = plan.document;
+  plan.has_empty_field =
+      strategy_of(*target.resource).counts_empty_fields && has_empty_field(type, doc);
   if (!is_builtin_status(target)) return decode_document(target, type, doc, context, patch);
   const Value& spec = plan.decoded->root()["spec"];
   const bool repeats_spec = spec.is_object() && doc["spec"] == spec;
@@ -360,7 +381,10 @@ Result<void> replace(Call& call, Plan& plan) {
                                  !api::corev1::Namespace(doc).spec().finalizers().empty()) ||
                                 metadata.deletion_grace_period_seconds() != 0;
   if (metadata.has_deletion_timestamp() && !deletion_blocked) {
-    plan.op = erase_op(call.resource, item, doc);
+    // Only the writer sees these changes, because they are never stored.
+    plan.response = uncommitted_item(
+        put_op(call.resource, item.key, doc, managed_fields_after(plan), item.modified));
+    plan.op = erase_op(call.resource, item);
     plan.removed = true;
     return {};
   }
@@ -440,6 +464,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   Value& doc = plan.document;
   if (!scale && keys::converts(served)) to_served(served, doc);
   const Value& patch = write.object;
+  if (patch.is_null() && write.patch_type != api::PatchType::merge) return {};
   if (mentions_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = plan.decoded->managed_fields();
     SKIFF_TRY(Value list,
