@@ -36,8 +36,9 @@ int bind_host_socket(const boost::asio::ip::address& address, ClusterPort port, 
   return 0;
 }
 
-// Listens on all addresses but the loopback ones of clusters, which have their own sockets and must
-// never lead to another cluster. Returns 0 or an errno.
+// The loopback addresses of clusters have their own sockets on the same port, and must never lead
+// to another cluster. A filter drops their datagrams. For TCP that may need root, so PortForwarder
+// checks each connection. Returns 0 or an errno.
 int bind_wildcard_socket(ClusterPort port, UniqueFd& out) {
   using boost::asio::ip::address_v4;
   int error = bind_host_socket(address_v4::any(), port, out);
@@ -53,7 +54,8 @@ int bind_wildcard_socket(ClusterPort port, UniqueFd& out) {
                         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, range.v4_value() >> 16U, 0, 1),
                         BPF_STMT(BPF_RET | BPF_K, 0), BPF_STMT(BPF_RET | BPF_K, UINT32_MAX)};
   const sock_fprog filter{std::size(code), code};
-  if (::setsockopt(out.get(), SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter) != 0)
+  if (port.udp &&
+      ::setsockopt(out.get(), SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter) != 0)
     return errno;
   return share_port(out.get()) ? 0 : errno;
 }

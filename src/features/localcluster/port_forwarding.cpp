@@ -390,6 +390,13 @@ Task<void> PortForwarder::serve_tcp(ListenerPtr listener) {
       co_await env_.clock->sleep_for(100ms);
       continue;
     }
+    // A listener on 0.0.0.0 also gets the connections to closed ports of other clusters.
+    const asio::ip::address to = socket.local_endpoint(ec).address();
+    if (to.is_v4() && wellknown::is_loopback_form(IpAddress::v4(to.to_v4().to_uint())) &&
+        to != listener->acceptor.local_endpoint(ec).address()) {
+      socket.set_option(asio::socket_base::linger(true, 0), ec);  // closes with a reset
+      continue;
+    }
     tasks_.spawn("connection", forward_inbound(std::move(socket), listener->target));
   }
 }

@@ -10,7 +10,7 @@ import pytest
 from common import run, sh, wait_for
 from local_clusters import LocalUser, fetch
 from manifests import PORT, busybox_pod, demo_pod, manifest, service
-from networks import EXTERNAL, NODE, Network, add_uplink, connects, exchange
+from networks import EXTERNAL, NODE, add_uplink, connects, exchange
 from pods import start_pods
 
 pytestmark = pytest.mark.long
@@ -113,7 +113,7 @@ class Clusters:
             answers(address, 5678, name)
             answers_inside(api, address, 5678, name)
         api.delete("service", "a", "b")
-        wait_for("a closed port", lambda: not connects(Network(), addresses["a"], 5678))
+        wait_for("a closed port", lambda: fetch(5678, address=addresses["a"]) == 0)
         user.api("two").delete("service", "other")
 
     def test_a_load_balancer_has_udp_ports_and_a_chosen_address(self, api):
@@ -222,7 +222,7 @@ class TestRootless(Clusters):
         api.create(balancer("narrow", "a", 7020))
         user.api("two").create(balancer("wide", "other", 7021))
         answers("127.0.0.9", 7021, "other")
-        assert not connects(Network(), published(api, "narrow")["ip"], 7021)
+        assert fetch(7021, address=published(api, "narrow")["ip"]) == 0
 
 
 class TestRoot(Clusters):
