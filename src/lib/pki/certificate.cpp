@@ -5,6 +5,7 @@
 #include <openssl/pem.h>
 
 #include "openssl.hpp"
+#include "skiff/lib/pki/subject_uid.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
 #include "x509.hpp"
 
@@ -32,9 +33,9 @@ Error no_certificate(std::string_view what) {
   return {Code::invalid, std::string(what) + " contains no PEM certificate"};
 }
 
-std::vector<std::string> entries(const X509_NAME* name, int nid) {
+std::vector<std::string> entries(const X509_NAME* name, const ASN1_OBJECT* type) {
   std::vector<std::string> values;
-  for (int i = -1; (i = X509_NAME_get_index_by_NID(name, nid, i)) >= 0;) {
+  for (int i = -1; (i = X509_NAME_get_index_by_OBJ(name, type, i)) >= 0;) {
     unsigned char* utf8 = nullptr;
     const int size =
         ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, i)));
@@ -44,6 +45,10 @@ std::vector<std::string> entries(const X509_NAME* name, int nid) {
   }
   ERR_clear_error();
   return values;
+}
+
+std::vector<std::string> entries(const X509_NAME* name, int nid) {
+  return entries(name, OBJ_nid2obj(nid));
 }
 
 // Of several, Go takes the last, so that is the one that kubectl shows to an approver.
@@ -125,6 +130,22 @@ Result<Certificate> Certificate::from_der(std::string_view der) {
   ERR_clear_error();
   if (!readable) return Error{Code::invalid, "not a DER certificate"};
   return to_certificate(std::move(x509));
+}
+
+Result<std::string> subject_uid(std::string_view der) {
+  init_openssl();
+  const unsigned char* in = octets(der);
+  const X509Ptr x509(d2i_X509(nullptr, &in, static_cast<long>(der.size())));
+  ERR_clear_error();
+  if (!x509) return std::string();
+  const std::unique_ptr<ASN1_OBJECT, OpensslFree<ASN1_OBJECT_free>> type(
+      OBJ_txt2obj("1.3.6.1.4.1.57683.2", 1));
+  const X509_NAME* name = X509_get_subject_name(x509.get());
+  if (X509_NAME_get_index_by_OBJ(name, type.get(), -1) < 0) return std::string();
+  std::vector<std::string> uids = entries(name, type.get());
+  if (uids.size() != 1 || uids.front().empty())
+    return Error{Code::invalid, "the UID in the certificate is empty or repeated"};
+  return std::move(uids.front());
 }
 
 std::string Certificate::to_pem() const {

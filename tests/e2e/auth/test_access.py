@@ -10,7 +10,7 @@ from common import run, text_of, wait_for
 from extensions import Webhook
 from manifests import manifest
 from nodes import Server
-from x509 import openssl
+from x509 import issue, key_pair, openssl
 
 WHOAMI = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 AUDIT_POLICY = """
@@ -28,8 +28,10 @@ def verdict(review):
     spec = review["spec"]
     if review["kind"] == "TokenReview":
         olga = {"authenticated": True, "user": {"username": "olga", "groups": ["webhook"]}}
-        return olga if spec["token"] == "opaque" else {"authenticated": False}
+        return {"opaque": olga, "for-vault": {**olga, "audiences": ["vault"]}}.get(spec["token"], {})
     resource = spec.get("resourceAttributes", {}).get("resource")
+    if resource == "leases":
+        return {"allowed": True, "denied": True}
     allowed = spec["user"] == "olga" and resource == "nodes"
     return {"allowed": allowed, "denied": resource == "secrets", "reason": "says the webhook"}
 
@@ -125,6 +127,31 @@ def test_webhooks_are_called(api_server, api):
         assert answer in api_server.kubectl("auth", "can-i", "list", resource, "--as", "olga", ok=False).stdout
     review = api.expect(201, "POST", api.path("tokenreviews"), {"spec": {"token": "opaque"}})
     assert review["status"]["user"]["username"] == "olga"
+
+
+def test_a_webhook_decides_on_audiences(api, provider):
+    api.as_user("for-vault").expect(401, "POST", WHOAMI, {})
+    for token, audiences in ("for-vault", ["vault"]), ("opaque", None):
+        spec = {"token": token, "audiences": ["vault", "other"]}
+        assert api.expect(201, "POST", api.path("tokenreviews"), {"spec": spec})["status"].get("audiences") == audiences
+        assert spec in [review["spec"] for review in provider.requests if review]
+
+
+def test_a_failure_of_the_authorization_webhook_is_no_refusal(api, provider):
+    api.as_user("opaque").expect(500, "GET", api.path("leases"))
+    asked = [review["spec"] for review in provider.requests if review and review["spec"].get("user") == "olga"]
+    assert asked[-1]["resourceAttributes"]["version"] == "v1"
+
+
+def test_a_certificate_names_a_user_once_and_with_a_uid(api_server, api):
+    def holder(subject, token=None):
+        stem = issue(api_server.data / "pki/ca", api_server.files / "holder", subject)
+        return api.as_user(token, **key_pair(stem))
+
+    user = holder("/CN=uma/O=system:authenticated/1.3.6.1.4.1.57683.2=17").expect(201, "POST", WHOAMI, {})
+    assert (user["status"]["userInfo"]["uid"], user["status"]["userInfo"]["groups"]) == ("17", ["system:authenticated"])
+    holder("/O=system:masters").expect(401, "POST", WHOAMI, {})
+    assert "olga" in str(holder("/O=system:masters", "opaque").expect(201, "POST", WHOAMI, {}))
 
 
 def test_requests_are_audited(api_server, api, jane):

@@ -23,9 +23,12 @@ struct Attributes {
   std::string label_selector;
   std::string field_selector;
   std::string node_name;
+  std::string version;  // of the API, for authorization webhooks; "": any
 
-  // Records the selectors and narrows the request to one object or node. A Namespace is also
-  // treated as being in itself.
+  // Records the selectors, and narrows the attributes to one node.
+  void set_selectors(std::string_view labels, std::string_view fields);
+  // The same for a real request, which its selector also narrows to one name. A Namespace is
+  // treated as being in itself. Neither applies to an access review, which gives its own.
   void narrow(std::string_view labels, std::string_view fields);
 
   auto operator<=>(const Attributes&) const = default;
@@ -36,6 +39,7 @@ enum class Decision : std::uint8_t { no_opinion, allow, deny };
 struct Authorization {
   Decision decision = Decision::no_opinion;
   std::string reason;  // may be empty
+  std::string error;   // set if an authorizer has failed, and no later one has decided
 
   bool allowed() const { return decision == Decision::allow; }
 };

@@ -2,6 +2,7 @@
 
 #include "skiff/api/views/config.hpp"
 #include "access/state.hpp"
+#include "common/user_info.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 
@@ -180,25 +181,31 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
   co_return Result<void>();
 }
 
-Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
+Task<Result<AuthenticatedToken>> Access::State::authenticate(std::string token,
+                                                             TokenAudiences audiences) {
   constexpr Duration kTokenCacheTtl = 10s;  // same as for ServiceAccount tokens
   const Error unauthorized_error{Code::unauthorized, "Unauthorized"};
-  if (const auto* known = token_cache.find(token, env.clock->now())) co_return *known;
+  const bool cached = audiences.wanted == audiences.own;
+  if (const auto* known = cached ? token_cache.find(token, env.clock->now()) : nullptr)
+    co_return *known;
   const auto parsed = ParsedToken::parse(token);
   const std::string issuer = parsed ? parsed->claims["iss"].as_string() : "";
-  Result<registry::User> user = unauthorized_error;
+  // An issuer's tokens are valid only for this API server.
+  const auto of_server = audiences.match({});
+  Result<AuthenticatedToken> out = unauthorized_error;
   for (const auto& jwt_issuer : issuers) {
-    if (!parsed || jwt_issuer->url() != issuer) continue;
-    user = co_await jwt_issuer->authenticate(token);
-    if (!user) log::info("apiserver", "token rejected", {{"error", user.error()}});
+    if (!parsed || !of_server || jwt_issuer->url() != issuer) continue;
+    Result<registry::User> user = co_await jwt_issuer->authenticate(token);
+    if (user) {
+      out = AuthenticatedToken{authenticated(std::move(*user)), *of_server};
+    } else {
+      log::info("apiserver", "token rejected", {{"error", user.error()}});
+    }
   }
-  if (!user && token_webhook) {
-    user = co_await token_webhook->authenticate(token);
-  }
-  if (!user || user->name.empty()) co_return unauthorized_error;
-  user->groups.emplace_back("system:authenticated");
-  registry::UserPtr out = std::make_shared<const registry::User>(std::move(*user));
-  token_cache.add(token, env.clock->now() + kTokenCacheTtl, out);
+  if (!out && token_webhook)
+    out = co_await token_webhook->authenticate(token, std::move(audiences));
+  if (!out || out->user->name.empty()) co_return unauthorized_error;
+  if (cached) token_cache.add(token, env.clock->now() + kTokenCacheTtl, *out);
   co_return out;
 }
 

@@ -21,14 +21,14 @@ struct Access::State {
   }
   // Authenticates an externally issued token. Fails with unauthorized if no authenticator accepts
   // it.
-  Task<Result<registry::UserPtr>> authenticate(std::string token);
+  Task<Result<AuthenticatedToken>> authenticate(std::string token, TokenAudiences audiences);
 
   Env env;
   std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> token_webhook;
-  ResponseCache<registry::UserPtr> token_cache;
-  std::vector<Authorizer::Member> authorizers;  // in the configured order
+  ResponseCache<AuthenticatedToken> token_cache;  // only for the server's own audiences
+  std::vector<Authorizer::Member> authorizers;    // in the configured order
 };
 
 // config.cpp: reads what the settings name into `state`.

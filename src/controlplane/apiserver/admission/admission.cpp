@@ -31,7 +31,8 @@ Attributes attributes_for(std::string_view verb, const registry::Target& target)
           .resource = std::string(target.resource->plural),
           .subresource = target.subresource,
           .ns = target.ns,
-          .name = target.name};
+          .name = target.name,
+          .version = std::string(target.resource->version)};
 }
 
 // Who may start a local-path volume with the retained data of a deleted one.
@@ -157,7 +158,12 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
   if (request.old && !checks.allows(user, attributes_for("delete", target))) {
     return forbidden(request, "cannot set an ownerRef on a resource you can't delete");
   }
-  for (const auto owner : newly_blocked(request)) {
+  const std::vector<metav1::OwnerReference> blocked = newly_blocked(request);
+  // This also covers the kinds that the catalog lacks, such as those of aggregated servers.
+  const Attributes any_finalizers{
+      .verb = "update", .group = "*", .resource = "*", .subresource = "finalizers", .name = "*"};
+  if (blocked.empty() || checks.allows(user, any_finalizers)) return {};
+  for (const auto owner : blocked) {
     const auto& version = owner.api_version();
     const std::size_t slash = version.find('/');
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
@@ -203,8 +209,8 @@ Result<void> authorize_document(Authorizer& authorizer, const std::vector<Permis
   SKIFF_CHECK(admit_creation(checks, request));
   for (const PermissionRule& rule : rules) SKIFF_CHECK(check_rule(rule, checks, request));
   if (resource.group == "rbac.authorization.k8s.io" && !changes_only_gc_fields(request)) {
-    return authorizer.check_escalation(checks, *request.context->user, resource, request.target->ns,
-                                       *request.object);
+    return authorizer.check_escalation(checks, *request.context->user, *request.target,
+                                       *request.object, request.old);
   }
   if (is_csr(request) && !request.old) {
     SKIFF_CHECK(parse_csr(request));

@@ -1,18 +1,21 @@
 #include "authn/authenticate.hpp"
 
+#include <set>
+
 #include "authz/authorizer.hpp"
 #include "authz/node_authorizer.hpp"
+#include "common/user_info.hpp"
 #include "skiff/controlplane/apiserver/node_bindings.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/lib/pki/subject_uid.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 constexpr std::size_t kMaxCached = 4096;
 constexpr Duration kTokenCacheTtl = 10s;
-constexpr std::string_view kAuthenticated = "system:authenticated";
 constexpr std::string_view kBootstrappers = "system:bootstrappers";
 
 Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
@@ -27,7 +30,7 @@ bool holds_legacy_token(registry::Registry& registry, const std::string& ns,
   const api::corev1::Secret secret(object->root());
   const auto held = base64_decode(secret.data()["token"]);
   return held && pki::constant_time_equal(*held, token) && !secret.deleting() &&
-         !secret.labels().contains("kubernetes.io/legacy-token-invalid-since");
+         secret.labels()["kubernetes.io/legacy-token-invalid-since"].empty();
 }
 
 bool is_bearer(std::string_view header) { return iequals(header.substr(0, 7), "bearer "); }
@@ -43,6 +46,17 @@ bool is_bootstrap_token(std::string_view text) {
          text.substr(kTokenIdLength + 1).find_first_not_of(kAlphabet) == std::string_view::npos;
 }
 
+// A token may grant only groups below system:bootstrappers.
+bool is_bootstrap_group(std::string_view group) {
+  constexpr std::size_t kMaxSuffix = 256;
+  if (!group.starts_with(std::string(kBootstrappers) + ":")) return false;
+  group.remove_prefix(kBootstrappers.size() + 1);
+  return !group.empty() && group.size() <= kMaxSuffix && group.back() != ':' &&
+         group.back() != '-' &&
+         group.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789:-") ==
+             std::string_view::npos;
+}
+
 }  // namespace
 
 Authenticator::Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -50,9 +64,7 @@ Authenticator::Authenticator(Env env, registry::Registry& registry, ServiceAccou
     : env_(env), registry_(registry), tokens_(tokens) {
   for (StaticToken& s : static_tokens) {
     if (s.token.empty()) continue;
-    s.user.groups.emplace_back(kAuthenticated);
-    static_tokens_.emplace_back(std::move(s.token),
-                                std::make_shared<const User>(std::move(s.user)));
+    static_tokens_.emplace_back(std::move(s.token), authenticated(std::move(s.user)));
   }
 }
 
@@ -64,10 +76,11 @@ UserPtr Authenticator::anonymous() {
 
 Result<Authenticator::CertificateUser> Authenticator::parse_certificate(
     const http::ClientCertificate& certificate) {
-  auto user = std::make_shared<User>();
-  user->name = certificate.common_name;
-  user->groups = certificate.organizations;
-  user->groups.emplace_back(kAuthenticated);
+  auto user = std::make_shared<User>(
+      *authenticated({.name = certificate.common_name, .groups = certificate.organizations}));
+  const auto uid = pki::subject_uid(certificate.der);
+  if (!uid) return unauthorized();
+  user->uid = *uid;
   user->extra.emplace_back(
       "authentication.kubernetes.io/credential-id",
       std::vector<std::string>{"X509SHA256=" + pki::sha256_hex(certificate.der)});
@@ -102,14 +115,24 @@ Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& c
   return user;
 }
 
-// A token is valid only while its ServiceAccount and bound object exist.
+// A token is valid only while its ServiceAccount and bound object exist, and were not due to be
+// deleted over a minute ago.
 Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v,
                                                 std::string_view token) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
     const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
     if (!item) return {};
-    return registry::scan::text(registry::scan::find((*item)->value, {"metadata", "uid"}));
+    const auto field = [&](std::string_view member) {
+      return registry::scan::text(registry::scan::find((*item)->value, {"metadata", member}));
+    };
+    // Otherwise a finalizer or an unreachable node would keep the token valid.
+    if (const std::string deleted = field("deletionTimestamp"); !deleted.empty()) {
+      const auto time = parse_time(deleted);
+      if (!time || v.bound_kind == kLegacySecret || *time + kTokenLeeway < env_.clock->wall())
+        return {};
+    }
+    return field("uid");
   };
   if (uid_of("serviceaccounts", v.ns, v.name) != v.uid) return unauthorized();
   if (v.bound_kind == "Pod" && uid_of("pods", v.ns, v.bound_name) != v.bound_uid) {
@@ -149,18 +172,15 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
     const auto end = parse_time(expiration);
     if (!end || *end <= env_.clock->wall()) return unauthorized();
   }
-  auto user = std::make_shared<User>();
-  user->name = "system:bootstrap:" + id;
-  user->groups = {std::string(kBootstrappers)};
-  // A token may grant only groups with the prefix system:bootstrappers:.
+  std::set<std::string> groups{std::string(kBootstrappers)};
   const std::string extra_groups = field("auth-extra-groups");
   for (std::string_view rest = extra_groups; !rest.empty();) {
     const std::string_view group = next_token(rest, ',');
-    if (!group.starts_with(std::string(kBootstrappers) + ":")) return unauthorized();
-    user->groups.emplace_back(group);
+    if (!is_bootstrap_group(group)) return unauthorized();
+    groups.emplace(group);
   }
-  user->groups.emplace_back(kAuthenticated);
-  return UserPtr(std::move(user));
+  return authenticated(
+      {.name = "system:bootstrap:" + id, .groups = {groups.begin(), groups.end()}});
 }
 
 Result<UserPtr> Authenticator::from_token(std::string_view token) {
@@ -209,20 +229,23 @@ bool Authenticator::may_be_valid_elsewhere(std::string_view token) {
 
 Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
   const http::ConnectionInfo* connection = request.connection.get();
+  Result<UserPtr> user = UserPtr();
   if (connection && connection->client_certificate) {
-    // The connection may have outlived its certificate.
-    if (connection->client_certificate->not_after < env_.clock->wall()) return unauthorized();
-    if (connection->tls_version.empty()) {  // a component in this process, which has no key
-      SKIFF_TRY(const CertificateUser own, parse_certificate(*connection->client_certificate));
+    const http::ClientCertificate& certificate = *connection->client_certificate;
+    if (certificate.not_after < env_.clock->wall()) {
+      user = unauthorized();                       // the connection has outlived it
+    } else if (connection->tls_version.empty()) {  // a component in this process, which has no key
+      SKIFF_TRY(const CertificateUser own, parse_certificate(certificate));
       return own.user;
+    } else if (!certificate.common_name.empty()) {
+      return from_certificate(certificate);
     }
-    return from_certificate(*connection->client_certificate);
+  } else if (connection && !connection->client_certificate_error.empty()) {
+    user = unauthorized();
   }
+  // A token replaces a certificate that names nobody. Other schemes than Bearer are ignored.
   const std::string_view header = request.headers.get("Authorization");
-  if (is_bearer(header)) return from_token(trim(header.substr(7), " "));
-  if (!header.empty()) return unauthorized();
-  if (connection && !connection->client_certificate_error.empty()) return unauthorized();
-  return UserPtr();
+  return is_bearer(header) ? from_token(trim(header.substr(7), " ")) : user;
 }
 
 }  // namespace skiff::apiserver

@@ -15,6 +15,9 @@ using registry::UserPtr;
 // The entry of User::extra that holds the key ID of a node's client certificate.
 inline constexpr std::string_view kNodeKeyExtra = "skiff.io/node-key";
 
+// The clock skew that is allowed for the times of a ServiceAccount token.
+inline constexpr std::chrono::seconds kTokenLeeway{60};
+
 class Authenticator {
  public:
   Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -30,6 +33,11 @@ class Authenticator {
   // Whether a token that was just rejected was signed by this cluster, and may be valid for a
   // ServiceAccount or pod that this server has not seen yet.
   bool may_be_valid_elsewhere(std::string_view token);
+
+  // The server's own.
+  std::vector<std::string> audiences() const {
+    return tokens_ ? tokens_->audiences() : std::vector<std::string>();
+  }
 
   static UserPtr anonymous();
 

@@ -3,6 +3,7 @@
 
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/views/config.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -131,6 +132,10 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
       return invalid_config(field, "must be a domain-prefixed key, such as example.org/team");
     }
+    if (lower(key) != key.view()) return invalid_config(field, "must be in lower case");
+    if (std::ranges::any_of(out.extra_,
+                            [&](const auto& other) { return other.first == key.view(); }))
+      return invalid_config(field, "is duplicated");
     const std::string domain = key.substr(0, slash);
     if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
         domain.ends_with(".k8s.io")) {
@@ -200,10 +205,16 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
   registry::User user;
   SKIFF_TRY(user.name, username(claims));
   SKIFF_TRY(user.groups, groups(claims));
-  if (!uid_.claim.empty()) user.uid = claims[uid_.claim].as_string();
+  if (!uid_.claim.empty()) {
+    const Value* uid = claims.find(uid_.claim);
+    if (!uid || !(uid->is_string() || uid->is_null()))
+      return oidc_error("claim " + uid_.claim + " contains no uid");
+    user.uid = uid->as_string();
+  }
   if (uid_.expression) {
     const auto uid = evaluate(*uid_.expression, "claims", claims);
     if (!uid) return oidc_error("uid expression: " + uid.error().message);
+    if (!uid->is_string()) return oidc_error("the uid expression did not return a string");
     user.uid = uid->as_string();
   }
   if (const auto& jti = claims["jti"].as_string(); !jti.empty()) {

@@ -13,8 +13,7 @@ namespace {
 using api::Value;
 
 constexpr std::string_view kSubjectPrefix = "system:serviceaccount:";
-// Allowed clock skew in seconds.
-constexpr std::int64_t kLeeway = 10;
+constexpr std::int64_t kLeeway = kTokenLeeway.count();
 // Upstream's extended expiration: tokens that kubelets request (3607 s) are valid for a year, so
 // that clients that never reload them keep working.
 constexpr std::int64_t kBoundSeconds = 3607;
@@ -175,7 +174,7 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   }
   const std::int64_t now = seconds(state_->env.clock->wall());
   if (claims.expires <= now - kLeeway) return token_error("service account token has expired");
-  if (claims.not_before > now + kLeeway) {
+  if (std::max(claims.not_before, claims.issued) > now + kLeeway) {
     return token_error("service account token is not valid yet");
   }
   Verified out;

@@ -3,6 +3,7 @@
 #include "common/user_info.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/config.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/pki/keys.hpp"
@@ -18,24 +19,38 @@ using api::Value;
 constexpr std::size_t kMaxReviewResponse = 1U << 20U;
 constexpr std::size_t kMaxKey = 10'000;  // decisions for longer requests are not cached
 
-// Posts `document` to the webhook, and retries once if there is no response or a server error.
-Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
-  Error reason;
+// Whether the webhook may answer if it is asked again. An unreachable one is not waited for.
+bool is_transient(const Result<http::ClientResponse>& response) {
+  if (!response) return response.error().reason == ErrorReason::from_errno(ECONNRESET);
+  const int status = response->status;
+  return status == 429 || (status >= 500 && status != 503) || response->headers.has("Retry-After");
+}
+
+// Posts `document` to the webhook. As upstream, makes up to five attempts within `timeout`.
+Task<Result<Value>> post(Clock* clock, KubeconfigWebhook* client, Value document,
+                         Duration timeout) {
+  constexpr int kAttempts = 5;
+  const TimePoint deadline = clock->now() + timeout;
   const std::string body = api::to_json(document);
-  for (int attempt = 0; attempt < 2; ++attempt) {
+  Duration delay = 500ms;
+  for (int attempt = 1;; ++attempt) {
     http::ClientRequest request;
     request.method = http::Method::post;
     request.headers.add("Content-Type", "application/json");
     request.headers.add("Accept", "application/json");
     request.body = body;
-    request.timeout = timeout;
+    request.timeout = std::max<Duration>(deadline - clock->now(), 1ms);
     request.max_body = kMaxReviewResponse;
     const auto response = co_await client->request(std::move(request));
     if (response && response->status / 100 == 2) co_return api::parse_json(response->body);
-    reason = response ? unavailable(fmt::format("status {}", response->status)) : response.error();
-    if (response && response->status < 500) break;
+    // An idle connection may have been closed just now.
+    if (!response && attempt == 1 && clock->now() < deadline) continue;
+    if (attempt == kAttempts || !is_transient(response) || clock->now() + delay >= deadline)
+      co_return response ? unavailable(fmt::format("status {}", response->status))
+                         : response.error();
+    co_await clock->sleep_for(delay);
+    delay += delay / 2;
   }
-  co_return reason;
 }
 
 // Adds the selectors in parsed form (KEP-4601). What cannot be expressed is left out, which only
@@ -71,7 +86,7 @@ Value review_spec(const registry::User& user, const Attributes& a) {
     if (!a.ns.empty()) r.set_namespace(a.ns);
     if (!a.verb.empty()) r.set_verb(a.verb);
     if (!a.group.empty()) r.set_group(a.group);
-    r.set_version("*");
+    r.set_version(a.version.empty() ? "*" : a.version);
     if (!a.resource.empty()) r.set_resource(a.resource);
     if (!a.subresource.empty()) r.set_subresource(a.subresource);
     if (!a.name.empty()) r.set_name(a.name);
@@ -88,6 +103,17 @@ Value review_spec(const registry::User& user, const Attributes& a) {
 
 }  // namespace
 
+Result<std::vector<std::string>> TokenAudiences::match(
+    const std::vector<std::string>& given) const {
+  std::vector<std::string> out;
+  for (const std::string& audience : wanted) {
+    if (std::ranges::count(given.empty() ? own : given, audience) > 0) out.push_back(audience);
+  }
+  if (out.empty() && !wanted.empty())
+    return Error{Code::unauthorized, "the token is for another audience"};
+  return out;
+}
+
 TokenWebhook::TokenWebhook(Env env, client::ClusterAccess access, std::string version,
                            Duration cache_ttl)
     : env_(env),
@@ -95,14 +121,16 @@ TokenWebhook::TokenWebhook(Env env, client::ClusterAccess access, std::string ve
       version_(std::move(version)),
       cache_ttl_(cache_ttl) {}
 
-Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
-  const std::string key = pki::sha256(token);  // the cache must not hold tokens
-  if (const auto* known = cache_.find(key, env_.clock->now())) co_return *known;
+Task<Result<AuthenticatedToken>> TokenWebhook::authenticate(std::string token,
+                                                            TokenAudiences audiences) {
   Value review;
   const auto request = api::edit<authenticationv1::TokenReview>(review);
   request.set_kind("TokenReview").set_api_version("authentication.k8s.io/" + version_).metadata();
   request.spec().set_token(token);
-  const auto response = co_await post(&client_, std::move(review), 30s);
+  if (!audiences.wanted.empty()) request.spec().set_audiences(audiences.wanted);
+  const std::string key = pki::sha256(api::to_json(review));  // the cache must not hold tokens
+  if (const auto* known = cache_.find(key, env_.clock->now())) co_return *known;
+  const auto response = co_await post(env_.clock, &client_, std::move(review), 30s);
   if (!response) {
     if (env_.clock->now() >= next_warning_) {
       next_warning_ = env_.clock->now() + 10s;
@@ -113,26 +141,33 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   }
   const auto status = authenticationv1::TokenReview(*response).status();
   if (!status.authenticated()) co_return Error{Code::unauthorized, status.error()};
-  registry::User user = user_of(status.user());
-  if (cache_ttl_ > Duration::zero()) cache_.add(key, env_.clock->now() + cache_ttl_, user);
-  co_return user;
+  AuthenticatedToken out{authenticated(user_of(status.user()))};
+  SKIFF_CO_TRY(out.audiences, audiences.match(api::to_vector(status.audiences())));
+  if (cache_ttl_ > Duration::zero()) cache_.add(key, env_.clock->now() + cache_ttl_, out);
+  co_return out;
 }
 
 AccessWebhook::AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options)
     : env_(env), client_(env, std::move(access)), options_(std::move(options)) {}
 
+// The details stay in the log, since the client is not authorized.
+Authorization AccessWebhook::failure(std::string_view cause) const {
+  return {.decision = options_.deny_on_error ? Decision::deny : Decision::no_opinion,
+          .error = fmt::format("the authorization webhook {} {}", options_.name, cause)};
+}
+
 // A false match condition skips the webhook. An evaluation error counts as a webhook failure.
-std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
+std::optional<Authorization> AccessWebhook::precheck(const Value& spec) const {
   api::cel::Bindings bindings;
   bindings.documents.emplace("request", &spec);
   bool failed = false;
   for (const api::cel::Program& condition : options_.conditions) {
     const auto matched = condition.evaluate(bindings);
     if (!matched) failed = true;
-    if (matched && !matched->as_bool()) return Decision::no_opinion;
+    if (matched && !matched->as_bool()) return Authorization();
   }
   if (!failed) return std::nullopt;
-  return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
+  return failure("has a match condition that cannot be evaluated");
 }
 
 Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
@@ -146,13 +181,13 @@ Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
       .set_api_version("authorization.k8s.io/" + options_.version)
       .metadata();
   request.set_spec(authorizationv1::SubjectAccessReviewSpec(spec));
-  return post(&client_, std::move(review), options_.timeout);
+  return post(env_.clock, &client_, std::move(review), options_.timeout);
 }
 
 std::optional<Authorization> AccessWebhook::decide_locally(const User& user,
                                                            const Attributes& a) const {
   const Value spec = review_spec(user, a);
-  if (const auto decided = precheck(spec)) return Authorization{*decided, ""};
+  if (auto decided = precheck(spec)) return decided;
   if (const auto* known = cache_.find(api::to_json(spec), env_.clock->now())) return *known;
   return std::nullopt;
 }
@@ -165,13 +200,13 @@ Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
   if (!response) {
     log::warn("apiserver", "authorization webhook request failed",
               {{"webhook", options_.name}, {"error", response.error()}});
-    if (options_.deny_on_error) result.decision = Decision::deny;
-    co_return result;
+    co_return failure("has failed");
   }
   const auto status = authorizationv1::SubjectAccessReview(*response).status();
   if (status.allowed()) result.decision = Decision::allow;
   if (status.denied()) result.decision = Decision::deny;
   result.reason = status.reason();
+  if (status.allowed() && status.denied()) result.error = failure("both allows and denies").error;
   const Duration cache_ttl = result.allowed() ? options_.authorized_ttl : options_.unauthorized_ttl;
   if (cache_ttl > Duration::zero() && key.size() <= kMaxKey) {
     cache_.add(key, env_.clock->now() + cache_ttl, result);

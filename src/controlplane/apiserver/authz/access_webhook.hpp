@@ -31,11 +31,26 @@ class ResponseCache {
   std::map<std::string, std::pair<TimePoint, T>> responses_;
 };
 
+struct AuthenticatedToken {
+  registry::UserPtr user;
+  std::vector<std::string> audiences;  // those of the requested ones that it is valid for
+};
+
+// The audiences that a token is checked for.
+struct TokenAudiences {
+  std::vector<std::string> wanted;  // empty only if `own` is
+  std::vector<std::string> own;     // the API server's
+
+  // Returns those of `wanted` that a token for `given` is valid for. A token that names none is for
+  // the API server. Fails with unauthorized if some are wanted and none remains.
+  Result<std::vector<std::string>> match(const std::vector<std::string>& given) const;
+};
+
 class TokenWebhook {
  public:
   // `version`: of authentication.k8s.io, "v1" or "v1beta1".
   TokenWebhook(Env env, client::ClusterAccess access, std::string version, Duration cache_ttl);
-  Task<Result<registry::User>> authenticate(std::string token);
+  Task<Result<AuthenticatedToken>> authenticate(std::string token, TokenAudiences audiences);
 
  private:
   Env env_;
@@ -43,7 +58,7 @@ class TokenWebhook {
   std::string version_;
   Duration cache_ttl_;
   TimePoint next_warning_{};  // anybody can cause a call, and must not fill the log
-  ResponseCache<registry::User> cache_;
+  ResponseCache<AuthenticatedToken> cache_;
 };
 
 struct AccessWebhookOptions {
@@ -66,7 +81,8 @@ class AccessWebhook {
 
  private:
   // Evaluates the match conditions. Empty if the webhook must be called.
-  std::optional<Decision> precheck(const api::Value& spec) const;
+  std::optional<Authorization> precheck(const api::Value& spec) const;
+  Authorization failure(std::string_view cause) const;
   Task<Result<api::Value>> call_webhook(api::Value spec);
 
   Env env_;

@@ -6,16 +6,14 @@
 namespace skiff::apiserver {
 
 // Uses the parsers that select the objects, so that what is authorized is what is served.
-void Attributes::narrow(std::string_view labels, std::string_view fields) {
-  const bool reads = verb == "list" || verb == "watch";
-  if (reads || verb == "deletecollection") {
+void Attributes::set_selectors(std::string_view labels, std::string_view fields) {
+  if (verb == "list" || verb == "watch" || verb == "deletecollection") {
     label_selector = labels;
     field_selector = fields;
   }
   const bool volumes = group.empty() && resource == "persistentvolumes";
   if (const auto selector = api::FieldSelector::parse(field_selector)) {
     for (const auto& [field, equal, value] : selector->requirements()) {
-      if (equal && reads && field == "metadata.name" && name.empty()) name = value;
       if (equal && !volumes && field == "spec.nodeName") node_name = value;
     }
   }
@@ -23,6 +21,16 @@ void Attributes::narrow(std::string_view labels, std::string_view fields) {
     for (const auto& [key, op, values] : selector->requirements()) {
       const bool equal = op == api::LabelSelector::Operator::in && values.size() == 1;
       if (equal && key == kVolumeNodeLabel) node_name = values.front();
+    }
+  }
+}
+
+void Attributes::narrow(std::string_view labels, std::string_view fields) {
+  set_selectors(labels, fields);
+  if (const auto selector =
+          api::FieldSelector::parse(verb == "deletecollection" ? "" : field_selector)) {
+    for (const auto& [field, equal, value] : selector->requirements()) {
+      if (equal && field == "metadata.name" && name.empty()) name = value;
     }
   }
   if (group.empty() && resource == "namespaces" && ns.empty()) ns = name;

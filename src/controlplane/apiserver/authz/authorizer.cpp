@@ -23,9 +23,30 @@ bool is_peer_status_request(const User& user, const Attributes& a) {
          contains(user.groups, kServersGroup);
 }
 
-// The reason of an authorizer without an opinion is kept in case no later one decides.
+// The reason and error of an authorizer without an opinion are kept in case no later one decides.
 void merge_result(Authorization& result, Authorization next) {
-  if (next.decision != Decision::no_opinion || !next.reason.empty()) result = std::move(next);
+  if (next.decision != Decision::no_opinion) {
+    result = std::move(next);
+    return;
+  }
+  if (!next.reason.empty()) result.reason = std::move(next.reason);
+  if (!next.error.empty()) result.error = std::move(next.error);
+}
+
+bool aggregates(const api::Value* role) {
+  return !api::view_or_null<rbacv1::ClusterRole>(role)
+              .aggregation_rule()
+              .cluster_role_selectors()
+              .empty();
+}
+
+// Upstream names the role, but with the resource of the binding.
+Error missing_role(const api::Resource& bindings, const std::string& name) {
+  Error error = registry::not_found_error(bindings, name);
+  auto details = std::make_shared<ErrorDetails>(*error.details);
+  details->causes.push_back({"RoleNotFound", "the role does not exist", "roleRef"});
+  error.details = std::move(details);
+  return error;
 }
 
 }  // namespace
@@ -47,7 +68,7 @@ std::optional<Authorization> Authorizer::consult(const Member& member, const Use
       if (allows_node(user, a)) return Authorization{Decision::allow, ""};
       break;
     case Mode::rbac:
-      if (rbac_.allows(user, a)) return Authorization{Decision::allow, "RBAC: allowed"};
+      if (rbac_.allows(user, a)) return Authorization{Decision::allow, kAllowedByRbac};
       break;
     case Mode::webhook:
       return member.webhook->decide_locally(user, a);
@@ -102,15 +123,17 @@ Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns)
 }
 
 Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user,
-                                          const api::Resource& resource, const std::string& ns,
-                                          const api::Value& doc) {
+                                          const registry::Target& target, const api::Value& doc,
+                                          const api::Value* old) {
+  const api::Resource& resource = *target.resource;
+  const std::string& ns = target.ns;
   const bool binding = resource.plural.ends_with("bindings");
   const auto& name = api::object_meta(doc).name();
   Attributes a{.verb = binding ? "bind" : "escalate",
                .group = std::string(resource.group),
                .resource = std::string(resource.plural),
                .ns = ns,
-               .name = name};
+               .name = target.name};  // so resourceNames never match a POST
   std::vector<PolicyRule> granted;
   if (binding) {
     const bool cluster = rbacv1::RoleBinding(doc).role_ref().kind() == "ClusterRole";
@@ -118,19 +141,13 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
     a.name = rbacv1::RoleBinding(doc).role_ref().name();
     if (checks.allows(user, a)) return {};
     const std::vector<PolicyRule>* rules = rbac_.role(cluster, ns, a.name);
-    if (!rules) {
-      Error error = forbidden_error(user, a);
-      ErrorDetails details = error.details ? *error.details : ErrorDetails();
-      details.causes.push_back({"RoleNotFound", "the role does not exist", "roleRef"});
-      error.details = std::make_shared<const ErrorDetails>(std::move(details));
-      return error;
-    }
+    if (!rules) return missing_role(resource, a.name);
     granted = *rules;
   } else {
     if (checks.allows(user, a)) return {};
     granted = PolicyRule::parse(rbacv1::Role(doc).rules());
     // It can aggregate the rules of any role.
-    if (rbacv1::ClusterRole(doc).has_aggregation_rule()) granted = {kEverything, kEveryUrl};
+    if (aggregates(&doc) || aggregates(old)) granted = {kEverything, kEveryUrl};
   }
   const auto owned = rbac_.rules_for(user, ns);
   Budget comparisons(30'000'000);
@@ -164,9 +181,9 @@ Authorization AccessChecks::decide(const User& user, const Attributes& a) {
   return {};
 }
 
-Result<void> AccessChecks::require(const User& user, const Attributes& a, std::string* reason) {
+Result<void> AccessChecks::require(const User& user, const Attributes& a, Authorization* decided) {
   const Authorization result = decide(user, a);
-  if (reason) *reason = result.reason;
+  if (decided) *decided = result;
   if (result.allowed()) return {};
   Error error = forbidden_error(user, a);
   if (!result.reason.empty()) error.message += ": " + result.reason;

@@ -19,6 +19,9 @@ class AccessWebhook;
 // The group in the client certificates that servers present to each other.
 inline constexpr std::string_view kServersGroup = "skiff:servers";
 
+// Authorization::reason of a request that RBAC allows.
+inline constexpr const char* kAllowedByRbac = "RBAC: allowed";
+
 class Authorizer {
  public:
   enum class Mode : std::uint8_t { node, rbac, webhook, always_allow, always_deny };
@@ -43,11 +46,17 @@ class Authorizer {
   Task<Authorization> authorize_in_process(const User* user, const Attributes* a);
   // What `user` may do in `ns`. For display only: a webhook may deny what a rule allows.
   Rules rules_for(const User& user, const std::string& ns);
+  // Names the binding that allows `a`, such as `ClusterRoleBinding "b" of ClusterRole "r" to Group
+  // "g"`, or returns "".
+  std::string binding_that_allows(const User& user, const Attributes& a) {
+    return rbac_.binding_that_allows(user, a);
+  }
   // Code::forbidden if `doc`, a role or a binding, grants permissions that the user's own roles
-  // lack, unless the chain allows the verb `escalate` or `bind`.
+  // lack, and not_found if its role is missing, unless the chain allows the verb `escalate` or
+  // `bind`. `old` is null on create.
   Result<void> check_escalation(AccessChecks& checks, const User& user,
-                                const api::Resource& resource, const std::string& ns,
-                                const api::Value& doc);
+                                const registry::Target& target, const api::Value& doc,
+                                const api::Value* old);
 
  private:
   friend class AccessChecks;
@@ -79,8 +88,8 @@ class AccessChecks {
 
   Authorization decide(const User& user, const Attributes& a);
   bool allows(const User& user, const Attributes& a) { return decide(user, a).allowed(); }
-  // Code::forbidden unless allowed. `reason`, if not null, receives the authorizer's reason.
-  Result<void> require(const User& user, const Attributes& a, std::string* reason = nullptr);
+  // Code::forbidden unless allowed. `decided`, if not null, receives the authorizer's result.
+  Result<void> require(const User& user, const Attributes& a, Authorization* decided = nullptr);
 
   // Whether a result since the last resolve() was provisional.
   bool pending() const { return pending_ != nullptr; }

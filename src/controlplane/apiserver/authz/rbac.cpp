@@ -37,6 +37,22 @@ std::string subject_key(rbacv1::Subject subject, const std::string& ns) {
   return kind + ":" + name;
 }
 
+// `key` is from subject_key().
+std::string describe_subject(std::string_view key) {
+  constexpr std::string_view kAccount = "User:system:serviceaccount:";
+  const bool account = key.starts_with(kAccount);
+  if (account) key.remove_prefix(kAccount.size());
+  const std::string_view first = next_token(key, ':');
+  return account ? fmt::format(R"(ServiceAccount "{}/{}")", key, first)
+                 : fmt::format(R"({} "{}")", first, key);
+}
+
+// Only cluster-wide bindings grant URLs.
+const std::string& scope_of(const Attributes& a SKIFF_LIFETIMEBOUND) {
+  static const std::string cluster;
+  return a.is_resource ? a.ns : cluster;
+}
+
 std::string role_key(bool cluster, const std::string& ns, const std::string& name) {
   std::string key(kPrefix);
   return cluster ? key + "clusterroles/" + name : key + "roles/" + ns + "/" + name;
@@ -141,6 +157,7 @@ void Rbac::apply(const store::Item& item, bool erased) {
   const rbacv1::RoleBinding source(doc);  // a ClusterRoleBinding has the same fields
   Binding b;
   b.ns = api::object_meta(doc).namespace_();
+  b.name = api::object_meta(doc).name();
   b.cluster_role = source.role_ref().kind() == "ClusterRole";
   b.role = source.role_ref().name();
   for (const auto s : source.subjects()) b.subjects.push_back(subject_key(s, b.ns));
@@ -172,8 +189,7 @@ void Rbac::visit(const User& user, const std::string& ns, F&& each) {
       if (found == roles_.end()) continue;
       if (!(b.ns.empty() ? cluster_wide : in_namespace).insert(&*found).second) continue;
       for (const PolicyRule& rule : found->second) {
-        if (!b.ns.empty() && !rule.urls.empty()) continue;  // URLs have no namespace
-        if (!each(rule)) return false;
+        if (!each(rule, b, subject)) return false;
       }
     }
     return true;
@@ -186,16 +202,30 @@ void Rbac::visit(const User& user, const std::string& ns, F&& each) {
 
 bool Rbac::allows(const User& user, const Attributes& a) {
   bool allowed = false;
-  visit(user, a.ns, [&](const PolicyRule& rule) {
+  visit(user, scope_of(a), [&](const PolicyRule& rule, const Binding&, const std::string&) {
     allowed = rule.allows(a);
     return !allowed;
   });
   return allowed;
 }
 
+std::string Rbac::binding_that_allows(const User& user, const Attributes& a) {
+  std::string out;
+  visit(
+      user, scope_of(a), [&](const PolicyRule& rule, const Binding& b, const std::string& subject) {
+        if (!rule.allows(a)) return true;
+        out =
+            fmt::format(R"({}RoleBinding "{}" of {}Role "{}" to {})", b.ns.empty() ? "Cluster" : "",
+                        b.ns.empty() ? b.name : b.name + '/' + b.ns,
+                        b.cluster_role ? "Cluster" : "", b.role, describe_subject(subject));
+        return false;
+      });
+  return out;
+}
+
 std::vector<const PolicyRule*> Rbac::rules_for(const User& user, const std::string& ns) {
   std::vector<const PolicyRule*> out;
-  visit(user, ns, [&](const PolicyRule& rule) {
+  visit(user, ns, [&](const PolicyRule& rule, const Binding&, const std::string&) {
     out.push_back(&rule);
     return true;
   });

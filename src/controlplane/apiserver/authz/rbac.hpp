@@ -40,6 +40,7 @@ class Rbac {
   explicit Rbac(store::Store& store) : mirror_(store, kKeyPrefix) {}
 
   bool allows(const User& user, const Attributes& a);
+  std::string binding_that_allows(const User& user, const Attributes& a);
   // Every rule that applies to `user` in `ns` ("" for cluster scope only).
   std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns);
   // The rules of a role, or null.
@@ -47,6 +48,7 @@ class Rbac {
 
   struct Binding {
     std::string ns;  // "" for ClusterRoleBindings
+    std::string name;
     bool cluster_role = true;
     std::string role;
     std::vector<std::string> subjects;  // "User:x", "Group:y"

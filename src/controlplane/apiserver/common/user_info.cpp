@@ -2,6 +2,7 @@
 
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 
@@ -20,6 +21,14 @@ registry::User user_of(api::authenticationv1::UserInfo info) {
     user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
   }
   return user;
+}
+
+registry::UserPtr authenticated(registry::User user) {
+  if (user.name != "system:anonymous" && !contains(user.groups, "system:authenticated") &&
+      !contains(user.groups, "system:unauthenticated")) {
+    user.groups.emplace_back("system:authenticated");
+  }
+  return std::make_shared<const registry::User>(std::move(user));
 }
 
 }  // namespace skiff::apiserver

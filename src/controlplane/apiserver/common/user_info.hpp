@@ -9,5 +9,7 @@ namespace skiff::apiserver {
 // Omits empty fields other than the name.
 api::Value user_info(const registry::User& user);
 registry::User user_of(api::authenticationv1::UserInfo info);
+// Adds the group system:authenticated, unless an authenticator has said that it is one or is none.
+registry::UserPtr authenticated(registry::User user);
 
 }  // namespace skiff::apiserver

@@ -44,7 +44,10 @@ Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
   const Result<void> known = authenticate(*c);
   std::string token = http::bearer_token(c->request);
   if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
-  SKIFF_CO_TRY(c->real_user, co_await access_->state().authenticate(std::move(token)));
+  TokenAudiences audiences{authenticator_.audiences(), authenticator_.audiences()};
+  SKIFF_CO_TRY(const AuthenticatedToken found,
+               co_await access_->state().authenticate(std::move(token), std::move(audiences)));
+  c->real_user = found.user;
   co_return Result<void>();
 }
 
@@ -66,7 +69,7 @@ std::string AuthenticationFilter::tenant_of(const http::Request& header) {
   if (!user && access_) {
     const auto* known =
         access_->state().token_cache.find(http::bearer_token(header), env_.clock->now());
-    if (known != nullptr) user = *known;
+    if (known != nullptr) user = known->user;
   }
   return user ? registry::tenant_of(user->name) : "";
 }

@@ -16,7 +16,11 @@ Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   c.user = nullptr;  // an earlier, provisional pass may have set it
   SKIFF_TRY(c.user, impersonate(c, checks));
   if (!c.info.is_resource && is_public_path(c.info.path)) return {};
-  return checks.require(*c.user, attributes_of(c), &c.reason);
+  Authorization decided;
+  Result<void> allowed = checks.require(*c.user, attributes_of(c), &decided);
+  c.reason = std::move(decided.reason);
+  if (allowed || decided.error.empty()) return allowed;
+  return Error{Code::internal, "Internal error occurred: " + decided.error};
 }
 
 void set_route_attributes(Context& c) {

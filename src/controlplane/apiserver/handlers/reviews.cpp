@@ -13,6 +13,7 @@
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -23,19 +24,26 @@ namespace metav1 = api::metav1;
 
 using api::Value;
 
-// A review gives a selector either as text or as requirements. Requirements that are left out only
-// make the request look broader.
-std::string label_selector_text(auto selector) {
-  if (!selector.raw_selector().empty()) return selector.raw_selector();
+// A selector of a review, which gives it either as text or as requirements. Those that are left out
+// only make the request look broader.
+struct ReviewSelector {
+  std::string text;
+  bool whole = true;
+};
+
+ReviewSelector label_selector_of(auto selector) {
+  if (const auto& raw = selector.raw_selector(); !raw.empty())
+    return api::LabelSelector::parse(raw) ? ReviewSelector{raw} : ReviewSelector{"", false};
   api::LabelSelector out;
   for (const auto item : selector.requirements()) {
     if (auto parsed = api::LabelSelector::requirement(item.json())) out.add(std::move(*parsed));
   }
-  return out.to_string();
+  return {out.to_string(), out.requirements().size() == selector.requirements().size()};
 }
 
-std::string field_selector_text(auto selector) {
-  if (!selector.raw_selector().empty()) return selector.raw_selector();
+ReviewSelector field_selector_of(auto selector) {
+  if (const auto& raw = selector.raw_selector(); !raw.empty())
+    return api::FieldSelector::parse(raw) ? ReviewSelector{raw} : ReviewSelector{"", false};
   api::FieldSelector out;
   for (const auto item : selector.requirements()) {
     const metav1::LabelSelectorRequirement r(item.json());  // has the same fields
@@ -43,52 +51,98 @@ std::string field_selector_text(auto selector) {
     const bool usable = r.values().size() == 1 && r.key().find_first_of(",=!") == std::string::npos;
     if (usable && (equal || r.operator_() == "NotIn")) out.add({r.key(), equal, r.values()[0]});
   }
-  return out.to_string();
+  return {out.to_string(), out.requirements().size() == selector.requirements().size()};
 }
 
+// An unknown operator is valid, since a newer client may use it.
 void check_selector(api::FieldErrors& problems, const std::string& path, auto selector) {
-  if (!selector.is_set() || selector.raw_selector().empty() != selector.requirements().empty())
-    return;
-  problems.invalid(path, selector.json(), "must have either rawSelector or requirements");
+  if (!selector.is_set()) return;
+  if (selector.raw_selector().empty() == selector.requirements().empty())
+    problems.invalid(path, selector.json(), "must have either rawSelector or requirements");
+  for (std::size_t i = 0; i < selector.requirements().size(); ++i) {
+    const metav1::LabelSelectorRequirement r(selector.requirements()[i].json());
+    const std::string here = fmt::format("{}.requirements[{}]", path, i);
+    const auto op = r.operator_();
+    if (r.key().empty()) problems.required(here + ".key");
+    if ((op == "In" || op == "NotIn") && r.values().empty()) problems.required(here + ".values");
+    if ((op == "Exists" || op == "DoesNotExist") && !r.values().empty())
+      problems.forbidden(here + ".values", "may not be set for this operator");
+  }
 }
 
-// Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
-Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
-                                 std::string_view kind) {
+// Whether a review has metadata other than what the server ignores.
+bool has_own_metadata(Value doc) {
+  const auto metadata = api::edit<metav1::PartialObjectMetadata>(doc).metadata();
+  metadata.clear_namespace();
+  metadata.clear_managed_fields();
+  metadata.clear_uid();
+  metadata.clear_creation_timestamp();
+  return std::ranges::any_of(metadata.view().json().members(), [](const api::Member& m) {
+    return m.value.is_string() ? !m.value.as_string().empty() : !m.value.empty();
+  });
+}
+
+Result<void> validate_access_review(const Context& c, const Value& doc) {
+  const std::string_view kind = c.resource->kind;
+  const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
   const auto r = spec.resource_attributes();
   const auto n = spec.non_resource_attributes();
-  if (r.is_set() == n.is_set()) {
-    api::FieldErrors problems;
-    problems.invalid("spec.resourceAttributes", r.json(),
-                     !r.is_set() ? "exactly one of nonResourceAttributes or resourceAttributes "
-                                   "must be specified"
-                                 : "cannot be specified in combination with nonResourceAttributes");
-    return problems.to_error("authorization.k8s.io", kind, "");
-  }
-  Attributes a;
-  if (n.is_set()) {
-    a.is_resource = false;
-    a.path = n.path();
-    a.verb = n.verb();
-    return a;
-  }
   api::FieldErrors problems;
-  check_selector(problems, "spec.resourceAttributes.labelSelector", r.label_selector());
+  if (r.is_set() && n.is_set()) {
+    problems.invalid("spec.nonResourceAttributes", n.json(),
+                     "cannot be specified in combination with resourceAttributes");
+  } else if (!r.is_set() && !n.is_set()) {
+    problems.invalid(
+        "spec.resourceAttributes", r.json(),
+        "exactly one of nonResourceAttributes or resourceAttributes must be specified");
+  }
+  if (kind != "SelfSubjectAccessReview" && spec.user().empty() && spec.groups().empty())
+    problems.invalid("spec.user", "", "at least one of user or group must be specified");
   check_selector(problems, "spec.resourceAttributes.fieldSelector", r.field_selector());
-  if (!problems.empty()) return problems.to_error("authorization.k8s.io", kind, "");
-  a.verb = r.verb();
-  a.group = r.group();
-  a.resource = r.resource();
-  a.subresource = r.subresource();
+  check_selector(problems, "spec.resourceAttributes.labelSelector", r.label_selector());
+  if (has_own_metadata(doc))
+    problems.invalid("metadata", api::object_meta(doc).json(), "must be empty");
+  if (kind == "LocalSubjectAccessReview") {
+    if (r.is_set() && r.namespace_() != c.info.ns) {
+      problems.invalid("spec.resourceAttributes.namespace", r.namespace_(),
+                       "must match metadata.namespace");
+    }
+    if (n.is_set())
+      problems.invalid("spec.nonResourceAttributes", n.json(),
+                       "disallowed on this kind of request");
+  }
+  if (problems.empty()) return {};
+  return problems.to_error(c.resource->group, kind, "");
+}
+
+// Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes. Adds a
+// sentence to `errors` for each selector that it cannot use in full.
+Attributes attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
+                         std::vector<std::string>& errors) {
+  if (const auto n = spec.non_resource_attributes(); n.is_set())
+    return {.verb = n.verb(), .is_resource = false, .path = n.path()};
+  const auto r = spec.resource_attributes();
+  Attributes a{.verb = r.verb(),
+               .group = r.group(),
+               .resource = r.resource(),
+               .subresource = r.subresource(),
+               .ns = r.namespace_(),
+               .name = r.name(),
+               .version = r.version()};
   // Accept the RBAC notation "pods/exec".
   if (const auto slash = a.resource.find('/');
       slash != std::string::npos && a.subresource.empty()) {
     a.subresource = a.resource.substr(slash + 1);
     a.resource.resize(slash);
   }
-  a.ns = r.namespace_();
-  a.name = r.name();
-  a.narrow(label_selector_text(r.label_selector()), field_selector_text(r.field_selector()));
+  const ReviewSelector fields = field_selector_of(r.field_selector());
+  const ReviewSelector labels = label_selector_of(r.label_selector());
+  for (const auto& [name, selector] : {std::pair("field", &fields), std::pair("label", &labels)}) {
+    if (selector->whole) continue;
+    errors.push_back(fmt::format("spec.resourceAttributes.{}Selector {}ignored due to parse error",
+                                 name, selector->text.empty() ? "" : "partially "));
+  }
+  a.set_selectors(labels.text, fields.text);
   return a;
 }
 
@@ -112,9 +166,12 @@ Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   std::vector<std::string> audiences = api::to_vector(spec.audiences());
   auto user = authenticator_.check_token(token, audiences);
   if (!user && access_ && access_->state().uses_remote_auth()) {
-    // External tokens are validated only for this API server, not for other audiences.
-    if (spec.audiences().empty() || !audiences.empty())
-      user = co_await access_->state().authenticate(token);
+    TokenAudiences requested{api::to_vector(spec.audiences()), authenticator_.audiences()};
+    if (requested.wanted.empty()) requested.wanted = requested.own;
+    if (const auto found = co_await access_->state().authenticate(token, std::move(requested))) {
+      user = found->user;
+      audiences = found->audiences;
+    }
   }
   const auto review = api::edit<authenticationv1::TokenReview>(doc);
   review.clear_status();
@@ -135,30 +192,26 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
   const std::string_view kind = c.resource->kind;
   // The local and self reviews have the same fields or fewer.
   const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
-  SKIFF_CO_TRY(Attributes a, attributes_of(spec, kind));
+  SKIFF_CO_CHECK(validate_access_review(c, doc));
+  std::vector<std::string> errors;
+  const Attributes a = attributes_of(spec, errors);
   User user = *c.user;
   if (kind != "SelfSubjectAccessReview") {
     user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
     for (const api::Member& m : spec.extra().members()) {
       user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
     }
-    if (user.name.empty() && user.groups.empty()) {
-      api::FieldErrors problems;
-      problems.invalid("spec.user", "", "at least one of user or group must be specified");
-      co_return problems.to_error(c.resource->group, kind, "");
-    }
   }
-  if (kind == "LocalSubjectAccessReview" && a.ns != c.info.ns) {
-    api::FieldErrors problems;
-    problems.invalid("spec.resourceAttributes.namespace", a.ns, "must match metadata.namespace");
-    co_return problems.to_error(c.resource->group, kind, "");
-  }
-  const Authorization result = co_await authorizer_.authorize(&user, &a);
+  Authorization result = co_await authorizer_.authorize(&user, &a);
+  if (result.reason == kAllowedByRbac)
+    result.reason += " by " + authorizer_.binding_that_allows(user, a);
+  if (!result.error.empty()) errors.insert(errors.begin(), result.error);
   const auto review = api::edit<authorizationv1::SubjectAccessReview>(doc);
   review.clear_status();
   const auto status = review.status().set_allowed(result.allowed());
   if (result.decision == Decision::deny) status.set_denied(true);
   if (!result.reason.empty()) status.set_reason(result.reason);
+  if (!errors.empty()) status.set_evaluation_error(join(errors, "; "));
   co_return doc;
 }
 

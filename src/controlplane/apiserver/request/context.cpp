@@ -73,6 +73,7 @@ Attributes attributes_of(const Context& c) {
   a.ns = c.info.ns;
   a.name = c.info.name;
   a.path = c.info.path;
+  a.version = c.info.version;
   // A WebSocket starts with a GET, but read permission must not grant access to a pod (KEP-4006).
   const bool enters_pod =
       a.subresource == "exec" || a.subresource == "attach" || a.subresource == "portforward";

@@ -22,6 +22,7 @@ struct Context {
   http::Request request;
   http::Exchange* exchange = nullptr;  // set once the request is authorized
   TimePoint received;
+  TimePoint deadline = TimePoint::max();  // from ?timeout=
   Duration waited{};  // in the queues of flow control, and for admission webhooks
   RequestInfo info;
   const Route* route = nullptr;  // null for other paths
