@@ -37,6 +37,7 @@ std::uint16_t verbs_of(api::ListView<std::string> list) {
 void add_discovered_resource(Session& s, StringPool& strings, const std::string& group,
                              const std::string& version,
                              api::apidiscoveryv2::APIResourceDiscovery resource) {
+  if (resource.response_kind().kind().empty()) return;  // it has only subresources
   Resource r;
   r.group = strings.intern(group);
   r.version = strings.intern(version);

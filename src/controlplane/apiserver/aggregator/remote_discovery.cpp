@@ -32,41 +32,49 @@ const Value& version_in(const Value& document, const ApiService& service) {
   return none;
 }
 
-// `group` and `version` apply unless `resource` has its own.
+// An empty group and version mean those of the list.
 void set_response_kind(api::Editor<apidiscoveryv2::GroupVersionKind> out,
-                       api::metav1::APIResource resource, std::string_view group,
-                       std::string_view version) {
-  if (!resource.group().empty()) group = resource.group();
-  if (!resource.version().empty()) version = resource.version();
-  out.set_group(group).set_version(version).set_kind(resource.kind());
+                       api::metav1::APIResource resource) {
+  out.set_group(resource.group()).set_version(resource.version()).set_kind(resource.kind());
 }
 
 }  // namespace
 
-Value to_aggregated(const Value& list, std::string_view group, std::string_view version) {
+Value to_aggregated(const Value& list) {
+  using Scope = apidiscoveryv2::ResourceScope;
+  using Resource = apidiscoveryv2::APIResourceDiscovery;
+  const api::ListView<api::metav1::APIResource> resources(list);
   Value out = Value::array();
-  for (const auto r : api::ListView<api::metav1::APIResource>(list)) {
-    const auto& name = r.name();
-    const std::size_t slash = name.find('/');
-    if (slash != std::string::npos) {
-      for (Value& item : out.mutable_items()) {
-        const auto parent = api::edit<apidiscoveryv2::APIResourceDiscovery>(item);
-        if (parent.view().resource() != name.substr(0, slash)) continue;
-        const auto sub = parent.subresources().add().set_subresource(name.substr(slash + 1));
-        set_response_kind(sub.response_kind(), r, group, version);
-        sub.set_verbs(r.verbs());
-        break;
-      }
-      continue;
-    }
-    using Scope = apidiscoveryv2::ResourceScope;
-    const auto resource = api::edit<apidiscoveryv2::APIResourceDiscovery>(out.push_back(Value()));
-    resource.set_resource(name);
-    set_response_kind(resource.response_kind(), r, group, version);
-    resource.set_scope(r.namespaced() ? Scope::kNamespaced : Scope::kCluster);
+  std::map<std::string, std::size_t> positions;
+  const auto add = [&](const std::string& name, api::metav1::APIResource r) {
+    positions[name] = out.size();
+    const auto resource = api::edit<Resource>(out.push_back(Value())).set_resource(name);
+    set_response_kind(resource.response_kind(), r);
+    return resource;
+  };
+  const auto scope = [](auto r) { return r.namespaced() ? Scope::kNamespaced : Scope::kCluster; };
+  for (const auto r : resources) {
+    if (r.name().find('/') != std::string::npos) continue;
+    const auto resource = add(r.name(), r).set_scope(scope(r));
     resource.set_singular_resource(r.singular_name()).set_verbs(r.verbs());
     if (!r.short_names().empty()) resource.set_short_names(r.short_names());
     if (!r.categories().empty()) resource.set_categories(r.categories());
+  }
+  for (const auto r : resources) {
+    const std::size_t slash = r.name().find('/');
+    if (slash == std::string::npos) continue;
+    // Some servers have only subresources, such as those of custom metrics. Clients skip a parent
+    // without a kind.
+    const std::string parent = r.name().substr(0, slash);
+    if (!positions.contains(parent)) {
+      add(parent, api::absent<api::metav1::APIResource>())
+          .set_scope(scope(r))
+          .set_singular_resource("");
+    }
+    const auto sub =
+        api::edit<Resource>(out.mutable_items()[positions[parent]]).subresources().add();
+    set_response_kind(sub.set_subresource(r.name().substr(slash + 1)).response_kind(), r);
+    sub.set_verbs(r.verbs());
   }
   return out;
 }
@@ -99,8 +107,7 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
     co_return Error{Code::unavailable, fmt::format("status {}", response.status)};
   }
   SKIFF_CO_TRY(const Value list, api::parse_json(response.body));
-  const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json(),
-                                        service->group, service->version);
+  const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json());
   Value out;
   api::edit<apidiscoveryv2::APIVersionDiscovery>(out)
       .set_version(service->version)

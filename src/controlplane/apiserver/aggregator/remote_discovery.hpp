@@ -45,6 +45,6 @@ class RemoteDiscovery {
 };
 
 // The `resources` of an APIVersionDiscovery from those of an older APIResourceList. Pure.
-api::Value to_aggregated(const api::Value& list, std::string_view group, std::string_view version);
+api::Value to_aggregated(const api::Value& list);
 
 }  // namespace skiff::apiserver

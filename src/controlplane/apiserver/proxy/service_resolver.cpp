@@ -28,11 +28,13 @@ Result<std::string> endpoint_of(registry::Registry& registry,
   const registry::Target slices{api::find_resource("discovery.k8s.io", "v1", "endpointslices"), ns,
                                 "", ""};
   SKIFF_TRY(const registry::Listing found, registry.list(slices, of_service));
-  std::vector<std::string> ready;
+  std::vector<std::string> ready, of_other_family;
   for (const registry::ItemPtr& item : found.items) {
     const api::Ptr<api::discoveryv1::EndpointSlice> slice(registry::object_of(item));
-    client::append_ready(*slice, *wanted, ready);
+    const bool primary = slice->address_type().str() == object->spec().ip_families()[0];
+    client::append_ready(*slice, *wanted, primary ? ready : of_other_family);
   }
+  if (ready.empty()) ready = std::move(of_other_family);  // the server may listen on only one
   if (ready.empty()) {
     return Error{Code::unavailable, "no endpoints available for service \"" + name + "\""};
   }

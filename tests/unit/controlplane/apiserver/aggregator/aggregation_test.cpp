@@ -73,22 +73,29 @@ definitions:
 
 TEST_CASE("legacy discovery is converted to aggregated discovery") {
   const auto list = api::parse_yaml(R"(
-- {name: ships, singularName: ship, namespaced: true, kind: Ship, verbs: [get], shortNames: [sh]}
+- {name: pods/requests, namespaced: true, kind: MetricValueList, verbs: [get]}
 - {name: ships/status, singularName: "", namespaced: true, kind: Ship, verbs: [update]}
+- {name: ships, singularName: ship, namespaced: true, kind: Ship, verbs: [get], shortNames: [sh]}
 - {name: ships/scale, kind: Scale, group: autoscaling, version: v1, verbs: [get]}
 )");
   const auto want = api::parse_yaml(R"(
 - resource: ships
-  responseKind: {group: example.com, version: v1, kind: Ship}
+  responseKind: {group: "", version: "", kind: Ship}
   scope: Namespaced
   singularResource: ship
   verbs: [get]
   shortNames: [sh]
   subresources:
-  - {subresource: status, responseKind: {group: example.com, version: v1, kind: Ship}, verbs: [update]}
+  - {subresource: status, responseKind: {group: "", version: "", kind: Ship}, verbs: [update]}
   - {subresource: scale, responseKind: {group: autoscaling, version: v1, kind: Scale}, verbs: [get]}
+- resource: pods
+  responseKind: {group: "", version: "", kind: ""}
+  scope: Namespaced
+  singularResource: ""
+  subresources:
+  - {subresource: requests, responseKind: {group: "", version: "", kind: MetricValueList}, verbs: [get]}
 )");
-  CHECK(to_aggregated(*list, "example.com", "v1") == *want);
+  CHECK(to_aggregated(*list) == *want);
 }
 
 TEST_CASE("OpenAPI protobuf keeps an array-valued default whole") {
