@@ -128,11 +128,13 @@ def test_a_dropped_field_is_reported(admin, either):
     assert (response.status, len(response.warnings)) == (201, either(0, 1))
 
 
-def test_a_ready_node_is_not_tainted(admin, either):
+def test_a_node_that_registers_as_ready_is_not_tainted(admin, either):
     node = admin.post("/api/v1/nodes", "a")
     assert node["spec"]["taints"], "a node that is not ready has no taint"
     ready = {"metadata": {"name": "b"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    taints = admin.expect(201, "POST", "/api/v1/nodes", ready)["spec"].get("taints", [])
+    assert admin.expect(201, "POST", "/api/v1/nodes?dryRun=All", ready)["spec"]["taints"]
+    kubelet = {"Impersonate-User": "system:node:b", "Impersonate-Group": "system:masters"}
+    taints = admin.expect(201, "POST", "/api/v1/nodes", ready, headers=kubelet)["spec"].get("taints", [])
     assert len(taints) == either(1, 0)
 
 

@@ -2,8 +2,9 @@
 // enum Plugin. A write passes the mutating phase of all of them, then the registry's validation,
 // then the validating phase of all of them. The first error rejects the write.
 //
-// All calls run on the registry's executor. Both phases are repeated for each attempt of a write,
-// because a concurrent writer may have changed the object.
+// All calls run on the registry's executor. Both phases are repeated for each attempt of a write.
+// But as upstream, a write that has passed dynamic admission is admitted again only if a concurrent
+// writer has changed its object.
 #pragma once
 
 #include "skiff/api/helpers/views.hpp"
@@ -27,7 +28,11 @@ struct AdmissionRequest {
   ObjectPtr before;                               // keeps `old` alive
   const DeleteOptions* delete_options = nullptr;  // set on remove
   Dependencies* dependencies = nullptr;           // for the registry's own plugins
+  // metadata.managedFields of `object` as JSON, which the documents omit; nullopt if it is that of
+  // `before`. Null unless `object` is the stored object itself.
+  std::optional<std::string>* managed_fields = nullptr;
 
+  // Empty during mutating admission if the name is to be generated.
   std::string_view name() const {
     return target->name.empty() && object ? api::object_meta(object).name().view() : target->name;
   }
@@ -79,6 +84,9 @@ class AdmissionPlugin {
   virtual Result<void> mutate(const AdmissionRequest& request);
   // Sees the final document of every write that changes something.
   virtual Result<Verdict> validate(const AdmissionRequest& request);
+  // Called instead of all other methods when an admitted write is committed again: repeats the
+  // checks that added to request.dependencies.
+  virtual Result<void> renew(const AdmissionRequest& request);
 
   // Dynamic admission. If true, the two methods below are called, also for subresources, deletions,
   // connections and writes that change nothing. The object is not locked meanwhile.

@@ -47,6 +47,7 @@ enum class Plugin : std::uint8_t {
   default_ingress_class,
   deny_service_external_ips,
   pod_topology_labels,
+  node_declared_feature_validator,
   pod_resize_validator,
   extensions,  // plugins that upstream does not have; always enabled
   mutating_admission_policy,

@@ -5,7 +5,7 @@
 // encoded) and committed as one transaction. Unless dynamic admission applies or the write is
 // large (base/offload.hpp), everything before the commit runs in one event loop iteration. Writes
 // to one object are serialized, so each replaces the version it was computed from. After a
-// conflict, it restarts from the request. Reads return the stored bytes, without parsing unless
+// conflict, it is planned again. Reads return the stored bytes, without parsing unless
 // the served version differs from the storage version.
 //
 // With several servers, the local copy may be behind. A write that commits is checked by the
@@ -94,6 +94,7 @@ struct WriteContext {
   std::function<Task<Result<void>>(Revision)> authorize_revision;
   // For a dry run: namespaces and ServiceAccounts that admission uses if the store lacks them.
   std::vector<ItemPtr> assumed_objects;
+  bool in_process = true;  // false for a request over HTTP
   bool dry_run = false;
   // Store the object's managedFields as given, without making `manager` the owner of its changes.
   bool keep_managed_fields = false;
@@ -111,6 +112,12 @@ struct WriteContext {
   // call.
   AuditAnnotations* audit = nullptr;
   Duration* waited = nullptr;  // increased by the time in admission webhooks; like `audit`
+  // Admission webhooks get only the time until then, after which the write fails with timeout.
+  TimePoint deadline = TimePoint::max();
+  // The parameters fieldManager and fieldValidation as the client sent them, for admission's
+  // `options`. The text must outlive the call.
+  std::string_view given_manager;
+  std::string_view given_validation;
 
   // Returns the assumed object with this store key, or null. Always null for a real write.
   ItemPtr find_assumed(std::string_view key) const {

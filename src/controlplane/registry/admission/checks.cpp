@@ -1,11 +1,13 @@
 // Small validating admission plugins: DenyServiceExternalIPs, PersistentVolumeClaimResize,
-// PodResizeValidator, and LimitRanger's check of a resized pod or claim.
+// NodeDeclaredFeatureValidator and PodResizeValidator.
 
 #include "admission/steps.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::registry::admission {
 namespace {
@@ -96,16 +98,47 @@ Result<void> check_resize_fits_node(const Call& call, const Value& pod, const Va
                        "NodeCapacity");
 }
 
+bool same_amounts(corev1::ResourceRequirements a, corev1::ResourceRequirements b) {
+  return api::amounts_of(a.requests().json()) == api::amounts_of(b.requests().json()) &&
+         api::amounts_of(a.limits().json()) == api::amounts_of(b.limits().json());
+}
+
+// The features that a node must declare for this change of one of its pods (KEP-5328).
+std::vector<std::string> required_features(corev1::PodSpec spec, corev1::PodSpec old) {
+  std::vector<std::string> out;
+  if (!same_amounts(spec.resources(), old.resources()))
+    out.emplace_back("InPlacePodLevelResourcesVerticalScaling");
+  for (std::size_t i = 0; i < old.init_containers().size(); ++i) {
+    const auto before = old.init_containers()[i];
+    if (before.restart_policy() == corev1::ContainerRestartPolicy::kAlways ||
+        same_amounts(before.resources(), spec.init_containers()[i].resources()))
+      continue;
+    out.emplace_back("InPlacePodVerticalScalingInitContainers");
+    break;
+  }
+  return out;
+}
+
 }  // namespace
 
-Result<void> check_resized_limits(Call& call, const AdmissionRequest& request) {
-  if (!request.object || !request.old) return {};
-  const bool claim_changes =
-      call.resource.is("", "persistentvolumeclaims") &&
-      corev1::PersistentVolumeClaim(*request.object).spec().resources().json() !=
-          corev1::PersistentVolumeClaim(*request.old).spec().resources().json();
-  if (call.target.subresource != "resize" && !claim_changes) return {};
-  return check_limit_ranges(call, *request.object);
+Result<void> check_declared_features(Call& call, const AdmissionRequest& request) {
+  if (call.target.subresource != "resize" || !api::feature_enabled("NodeDeclaredFeatures"))
+    return {};
+  const Value& pod = *request.object;
+  const auto spec = corev1::Pod(pod).spec();
+  const auto& name = spec.node_name();
+  std::vector<std::string> missing = required_features(spec, corev1::Pod(*request.old).spec());
+  if (name.empty() || missing.empty()) return {};
+  const ItemPtr item = call.core.find("", "nodes", "", name);
+  if (!item) return forbid(call, pod, "node \"" + name + "\" not found");
+  const api::Ptr<corev1::Node> node(object_of(item));
+  std::erase_if(missing, [&](const std::string& feature) {
+    return node->status().declared_features().contains(feature);
+  });
+  if (missing.empty()) return {};
+  return forbid(call, pod,
+                "pod update requires features " + join(missing, ", ") +
+                    " which are not available on node \"" + name + '"');
 }
 
 Result<void> check_pod_resize(Call& call, const AdmissionRequest& request) {

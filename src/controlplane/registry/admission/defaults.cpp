@@ -28,11 +28,14 @@ std::string default_class(const Core& core, std::string_view group, std::string_
 }  // namespace
 
 // The node lifecycle controller would add this taint too, but pods could be scheduled first. It
-// removes the taint once the node is ready.
-Result<void> taint_unready_node(Call&, Value& doc) {
+// removes the taint once the node is ready. Only a kubelet or this process knows that it is
+// already.
+Result<void> taint_unready_node(Call& call, Value& doc) {
   constexpr std::string_view kKey = "node.kubernetes.io/not-ready";
   constexpr auto kEffect = api::corev1::TaintEffect::kNoSchedule;
-  if (api::is_ready(doc)) return {};
+  const UserPtr& user = call.context.user;
+  const bool by_kubelet = user && user->name.starts_with("system:node:");
+  if ((by_kubelet || call.context.in_process) && api::is_ready(doc)) return {};
   const auto taints = api::edit<api::corev1::Node>(doc).spec().taints();
   const auto same = [&](api::corev1::Taint t) { return t.key() == kKey && t.effect() == kEffect; };
   if (!taints.find_if(same)) taints.add().set_key(kKey).set_effect(kEffect);

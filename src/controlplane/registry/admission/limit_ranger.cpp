@@ -1,5 +1,5 @@
-// The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
-// every LimitRange of the namespace.
+// The LimitRanger admission plugin: defaults for containers, and after all mutations the minima,
+// maxima and ratios of every LimitRange of the namespace.
 #include "admission/steps.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -66,12 +66,14 @@ class LimitChecker {
       minimum(name, bound, requests, limits);
     for (const auto& [name, bound] : api::amounts_of(limit_.max().json()))
       maximum(name, bound, requests, limits);
+    if (is_for_claims()) return;
     for (const auto& [name, bound] : api::amounts_of(limit_.max_limit_request_ratio().json())) {
       ratio(name, bound, requests, limits);
     }
   }
 
  private:
+  bool is_for_claims() const { return type_ == "PersistentVolumeClaim"; }
   static std::optional<Quantity> find_amount(const ResourceList& from, std::string_view name) {
     const auto at = from.find(name);
     if (at == from.end()) return std::nullopt;
@@ -98,9 +100,9 @@ class LimitChecker {
     const auto request = find_amount(requests, name);
     const auto limit = find_amount(limits, name);
     const std::string text = rule("maximum", name, bound);
-    const bool needs_limit = type_ != "PersistentVolumeClaim";
-    if (!limit && needs_limit) {
-      rejections_.push_back(text + ".  No limit is specified");
+    if (is_for_claims() ? !request : !limit) {
+      rejections_.push_back(
+          fmt::format("{}.  No {} is specified", text, is_for_claims() ? "request" : "limit"));
     } else if (limit && *limit > bound) {
       rejections_.push_back(text + ", but limit is " + limit->to_string());
     } else if (request && *request > bound) {
@@ -135,9 +137,12 @@ void check_pod(const Value& pod, corev1::LimitRangeItem limit,
                std::vector<std::string>& rejections) {
   LimitChecker checker(limit, rejections);
   const auto& type = limit.type();
-  if (type == "Pod")
-    checker.check(api::pod_requests(pod, {.use_status = false}),
-                  api::pod_limits(pod, {.use_status = false}));
+  if (type == "Pod") {
+    Value without_overhead = pod;
+    api::edit<corev1::Pod>(without_overhead).spec().clear_overhead();
+    checker.check(api::pod_requests(without_overhead, {.use_status = false}),
+                  api::pod_limits(without_overhead, {.use_status = false}));
+  }
   if (type != "Container") return;
   const auto spec = corev1::Pod(pod).spec();
   for (const auto list : {spec.containers(), spec.init_containers()}) {
@@ -181,23 +186,31 @@ Result<void> check_cost(const Call& call, const Value& doc, const std::vector<Ob
 
 }  // namespace
 
-Result<void> default_and_check_limits(Call& call, Value& doc) {
-  if (!call.resource.is("", "pods")) return check_limit_ranges(call, doc);
+Result<void> apply_default_limits(Call& call, Value& doc) {
   const std::vector<ObjectPtr> ranges = ranges_of(call);
+  if (ranges.empty()) call.require_none("limitranges");
+  if (ranges.empty() || !call.resource.is("", "pods")) return {};
   SKIFF_CHECK(check_cost(call, doc, ranges));
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (limit.type() == "Container") apply_defaults_of(doc, limit);
     }
   }
-  return check_limit_ranges(call, doc);
+  return {};
 }
 
-Result<void> check_limit_ranges(Call& call, const Value& doc) {
+Result<void> check_limit_ranges(Call& call, const AdmissionRequest& request) {
   const bool pod = call.resource.is("", "pods");
+  // Other updates of a pod cannot change its resources.
+  const std::string_view checked_subresource = pod && request.old ? "resize" : "";
+  if (!request.object || call.target.subresource != checked_subresource) return {};
+  // The finalizers of an object that is outside a newer range must be removable.
+  if (api::object_meta(request.old).has_deletion_timestamp()) return {};
+  const Value& doc = *request.object;
   std::vector<std::string> rejections;
   const std::vector<ObjectPtr> ranges = ranges_of(call);
-  if (ranges.empty()) call.require_none("limitranges");
+  if (ranges.empty() && request.old) call.require_none("limitranges");
+  if (ranges.empty()) return {};
   SKIFF_CHECK(check_cost(call, doc, ranges));
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
@@ -205,9 +218,7 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
         check_pod(doc, limit, rejections);
       } else if (limit.type() == "PersistentVolumeClaim") {
         const auto resources = corev1::PersistentVolumeClaim(doc).spec().resources();
-        LimitChecker(limit, rejections)
-            .check(api::amounts_of(resources.requests().json()),
-                   api::amounts_of(resources.limits().json()));
+        LimitChecker(limit, rejections).check(api::amounts_of(resources.requests().json()), {});
       }
     }
   }

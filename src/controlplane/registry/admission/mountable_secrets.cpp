@@ -4,6 +4,7 @@
 #include <set>
 
 #include "admission/steps.hpp"
+#include "skiff/api/helpers/pod_references.hpp"
 #include "skiff/api/helpers/views.hpp"
 
 namespace skiff::registry::admission {
@@ -76,15 +77,43 @@ class SecretChecker {
   std::string problem_;
 };
 
+bool enforces_mountable_secrets(const ItemPtr& account) {
+  constexpr std::string_view kTrue[] = {"1", "t", "T", "true", "True", "TRUE"};    // as in Go
+  if (account->value.find(kEnforceAnnotation) == std::string::npos) return false;  // saves parsing
+  const ObjectPtr object = object_of(account);
+  const std::string_view value = api::object_meta(object->root()).annotations()[kEnforceAnnotation];
+  return std::ranges::count(kTrue, value) > 0;
+}
+
 }  // namespace
 
-Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
+// A kubelet reads a static pod from its file, and gets no Secrets or tokens for it.
+Result<void> check_mirror_pod(const Call& call, const Value& pod) {
   const auto spec = corev1::Pod(pod).spec();
-  const auto& name = spec.service_account_name();
-  const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", call.target.ns, name);
-  if (!item || item->value.find(kEnforceAnnotation) == std::string::npos) return {};
+  if (!spec.service_account_name().empty())
+    return forbid(call, pod, "a mirror pod may not reference service accounts");
+  for (const std::string& reference : api::referenced_objects(pod)) {
+    if (reference.starts_with("secrets/"))
+      return forbid(call, pod, "a mirror pod may not reference secrets");
+  }
+  for (const auto volume : spec.volumes()) {
+    for (const auto source : volume.projected().sources()) {
+      if (source.has_service_account_token())
+        return forbid(call, pod, "a mirror pod may not project a ServiceAccount token");
+    }
+  }
+  return {};
+}
+
+Result<void> check_service_account(Call& call, const AdmissionRequest& request) {
+  const bool only_ephemeral = call.target.subresource == "ephemeralcontainers";
+  if (!only_ephemeral && !creates_object(request)) return {};
+  const Value& pod = *request.object;
+  if (!only_ephemeral && is_mirror(pod)) return check_mirror_pod(call, pod);
+  SKIFF_TRY(const ItemPtr item, service_account_of(call, pod));  // a webhook may have changed it
+  if (!enforces_mountable_secrets(item)) return {};
   const ObjectPtr account = object_of(item);
-  if (api::object_meta(account->root()).annotations()[kEnforceAnnotation] != "true") return {};
+  const auto spec = corev1::Pod(pod).spec();
   SecretChecker checker{corev1::ServiceAccount(account->root())};
   if (only_ephemeral) {
     checker.check_containers(api::ephemeral_containers(spec), "ephemeral container");

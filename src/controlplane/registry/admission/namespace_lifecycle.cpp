@@ -35,27 +35,37 @@ Result<ItemPtr> find_namespace(Call& call) {
   return item;
 }
 
+Error terminating_error(const Call& call, const Value& doc) {
+  const std::string& ns = call.target.ns;
+  Error rejection = forbid(
+      call, doc,
+      fmt::format("unable to create new content in namespace {} because it is being terminated",
+                  ns));
+  auto details = std::make_shared<ErrorDetails>(*rejection.details);
+  details->causes.push_back(
+      {"NamespaceTerminating", "namespace " + ns + " is being terminated", "metadata.namespace"});
+  rejection.details = std::move(details);
+  return rejection;
+}
+
 }  // namespace
 
-Result<void> require_namespace(Call& call, std::string_view) {
+Result<void> require_namespace(Call& call, const Value&) {
   SKIFF_CHECK(find_namespace(call));
   return {};
 }
 
-Result<void> require_active_namespace(Call& call, std::string_view name) {
+Result<void> require_active_namespace(Call& call, const Value& doc) {
   SKIFF_TRY(const ItemPtr item, find_namespace(call));
   if (!item || !is_namespace_terminating(*item)) return {};
-  const api::Resource& resource = *call.target.resource;
-  const std::string& ns = call.target.ns;
-  Error rejection = errors::forbidden(resource, name,
-                                      "unable to create new content in namespace " +
-                                          std::string(ns) + " because it is being terminated");
-  auto details = std::make_shared<ErrorDetails>(*rejection.details);
-  details->causes.push_back({"NamespaceTerminating",
-                             "namespace " + std::string(ns) + " is being terminated",
-                             "metadata.namespace"});
-  rejection.details = std::move(details);
-  return rejection;
+  return terminating_error(call, doc);
+}
+
+Result<void> check_namespace_of_request(Call& call, const AdmissionRequest& request) {
+  if (request.operation != Operation::create || creates_object(request)) return {};
+  const ItemPtr item = call.core.find("", "namespaces", "", call.target.ns);
+  if (!item || !is_namespace_terminating(*item)) return {};
+  return terminating_error(call, *request.object);
 }
 
 }  // namespace skiff::registry::admission

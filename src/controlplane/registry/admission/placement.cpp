@@ -140,6 +140,12 @@ Result<void> apply_node_selector(const Call& call, Value& pod) {
   return {};
 }
 
+void merge_tolerations(Value& pod, const Value& extra) {
+  const Value merged = merge(corev1::Pod(pod).spec().tolerations().json(), extra);
+  if (merged.empty()) return;
+  api::edit<corev1::Pod>(pod).spec().set_tolerations(api::ListView<corev1::Toleration>(merged));
+}
+
 Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old) {
   const AdmissionSettings& settings = *call.core.options.admission;
   const Value annotations = annotations_of_namespace(call);
@@ -151,10 +157,7 @@ Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old) {
   if (api::qos_class(pod) != "BestEffort") {
     extra.push_back(no_schedule_toleration("node.kubernetes.io/memory-pressure"));
   }
-  if (!extra.empty()) {
-    const Value merged = merge(corev1::Pod(pod).spec().tolerations().json(), extra);
-    api::edit<corev1::Pod>(pod).spec().set_tolerations(api::ListView<corev1::Toleration>(merged));
-  }
+  if (!extra.empty()) merge_tolerations(pod, extra);
   return check_tolerations(call, pod);
 }
 
@@ -198,7 +201,7 @@ void tolerate_extended_resources(Value& pod) {
   }
 }
 
-Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
+Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
   constexpr std::string_view kHost = "kubernetes.io/hostname";
   const auto anti_affinity = corev1::Pod(pod).spec().affinity().pod_anti_affinity();
   for (const auto term : anti_affinity.required_during_scheduling_ignored_during_execution()) {

@@ -14,12 +14,13 @@
 namespace skiff::registry::admission {
 namespace {
 
-// A plugin that consists of functions. Either phase may be null.
+// A plugin that consists of functions. Each phase may be null.
 struct Steps {
   Plugin position;
   bool (*handles)(const api::Resource& stored);
   Result<void> (*mutate)(Call& call, Value& doc, const Value* old);
   Result<void> (*validate)(Call& call, const AdmissionRequest& request);
+  Result<void> (*renew)(Call& call, const AdmissionRequest& request) = nullptr;
 };
 
 bool any_resource(const api::Resource&) { return true; }
@@ -29,8 +30,8 @@ bool is_services(const api::Resource& r) { return r.is("", "services"); }
 bool is_claims(const api::Resource& r) { return r.is("", "persistentvolumeclaims"); }
 bool is_ingresses(const api::Resource& r) { return r.is("networking.k8s.io", "ingresses"); }
 bool has_limit_ranges(const api::Resource& r) { return is_pods(r) || is_claims(r); }
-bool has_priority(const api::Resource& r) {
-  return is_pods(r) || r.is("scheduling.k8s.io", "priorityclasses");
+bool is_priority_classes(const api::Resource& r) {
+  return r.is("scheduling.k8s.io", "priorityclasses");
 }
 bool is_storage(const api::Resource& r) {
   return is_claims(r) || r.is("", "persistentvolumes") ||
@@ -49,8 +50,15 @@ Result<void> on_every_write(Call&, Value& doc, const Value*) {
 }
 
 template <auto check>
-Result<void> check_namespace_of_new(Call& call, Value& doc, const Value* old) {
-  return old ? Result<void>() : check(call, api::object_meta(doc).name());
+Result<void> check_new(Call& call, const AdmissionRequest& request) {
+  return creates_object(request) ? check(call, *request.object) : Result<void>();
+}
+
+// For creates and updates, but not those of subresources.
+template <auto check>
+Result<void> check_written(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !call.target.subresource.empty()) return {};
+  return check(call, *request.object);
 }
 
 // Later plugins, such as RuntimeClass, and webhooks add selectors and tolerations too.
@@ -60,35 +68,9 @@ Result<void> validate_node_selector(Call& call, const AdmissionRequest& request)
   return apply_node_selector(call, pod);
 }
 
-Result<void> validate_overhead(Call& call, const AdmissionRequest& request) {
-  if (request.operation != Operation::create || !call.target.subresource.empty()) return {};
-  return check_overhead(call, *request.object);
-}
-
-Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
-  if (!request.object || !call.target.subresource.empty()) return {};
-  return check_tolerations(call, *request.object);
-}
-
 Result<void> validate_pull_policies(Call& call, const AdmissionRequest& request) {
   if (!request.object || !call.target.subresource.empty()) return {};
   return check_pull_policies(call, *request.object, request.old);
-}
-
-Result<void> apply_limit_ranges(Call& call, Value& doc, const Value* old) {
-  return old && is_pods(call.resource) ? Result<void>() : default_and_check_limits(call, doc);
-}
-
-Result<void> validate_secrets(Call& call, const AdmissionRequest& request) {
-  const bool ephemeral = call.target.subresource == "ephemeralcontainers";
-  const bool creates = call.target.subresource.empty() && !request.old;
-  if (!request.object || !(ephemeral || creates)) return {};
-  return check_mountable_secrets(call, *request.object, ephemeral);
-}
-
-Result<void> apply_priority(Call& call, Value& doc, const Value* old) {
-  if (!is_pods(call.resource)) return check_default_priority_class(call, doc);
-  return on_create<resolve_priority>(call, doc, old);
 }
 
 Result<void> deny_all(Call& call, const AdmissionRequest&) {
@@ -101,29 +83,34 @@ Result<void> charge_quota(Call& call, const AdmissionRequest& request) {
 }
 
 constexpr Steps kSteps[] = {
-    {Plugin::namespace_lifecycle, any_resource, check_namespace_of_new<require_active_namespace>,
-     nullptr},
-    {Plugin::namespace_exists, any_resource, check_namespace_of_new<require_namespace>, nullptr},
-    {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
-    {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
-    {Plugin::service_account, is_pods, on_create<apply_service_account>, validate_secrets},
+    {Plugin::namespace_lifecycle, any_resource, on_create<require_active_namespace>,
+     check_namespace_of_request, check_new<require_active_namespace>},
+    {Plugin::namespace_exists, any_resource, on_create<require_namespace>, nullptr,
+     check_new<require_namespace>},
+    {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, nullptr,
+     check_written<limit_anti_affinity>},
+    {Plugin::limit_ranger, has_limit_ranges, on_create<apply_default_limits>, check_limit_ranges},
+    {Plugin::service_account, is_pods, on_create<apply_service_account>, check_service_account},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, force_pull_policy_always, validate_pull_policies},
     {Plugin::pod_security, any_resource, nullptr, check_pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<apply_node_selector>, validate_node_selector},
-    {Plugin::priority, has_priority, apply_priority, nullptr},
+    {Plugin::priority, is_pods, on_create<resolve_priority>, nullptr},
+    {Plugin::priority, is_priority_classes, nullptr, check_written<check_default_priority_class>},
     {Plugin::default_toleration_seconds, is_pods, on_every_write<add_default_tolerations>, nullptr},
-    {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
+    {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations,
+     check_written<check_tolerations>},
     {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_extended_resources>,
      nullptr},
     {Plugin::default_storage_class, is_claims, on_create<default_storage_class>, nullptr},
     {Plugin::storage_object_in_use_protection, is_storage, on_create<protect_storage>, nullptr},
     {Plugin::persistent_volume_claim_resize, is_claims, nullptr, check_claim_resize},
-    {Plugin::runtime_class, is_pods, on_create<apply_runtime_class>, validate_overhead},
+    {Plugin::runtime_class, is_pods, on_create<apply_runtime_class>, check_new<check_overhead>},
     {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
+    {Plugin::node_declared_feature_validator, is_pods, nullptr, check_declared_features},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
-    {Plugin::resource_quota, any_resource, nullptr, charge_quota},
+    {Plugin::resource_quota, any_resource, nullptr, charge_quota, charge_quota},
     {Plugin::always_deny, any_resource, nullptr, deny_all},
 };
 
@@ -141,6 +128,10 @@ class StepsPlugin final : public AdmissionPlugin {
     Call call = call_of(request);
     if (steps_.validate) SKIFF_CHECK(steps_.validate(call, request));
     return Verdict::admitted;
+  }
+  Result<void> renew(const AdmissionRequest& request) override {
+    Call call = call_of(request);
+    return steps_.renew ? steps_.renew(call, request) : Result<void>();
   }
 
  private:

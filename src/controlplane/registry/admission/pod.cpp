@@ -23,10 +23,6 @@ constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
 constexpr std::int64_t kTokenVolumeMode = 0644;
 
-bool is_mirror(const Value& pod) {
-  return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
-}
-
 // Adds a volume that projects the token, the cluster's CA certificates and the namespace
 // (KEP-1205).
 void add_token_volume(api::Editor<corev1::PodSpec> spec, const std::string& name) {
@@ -50,9 +46,7 @@ void mount_token(Call& call, Value& pod) {
   if (!needed) return;
   std::string name;
   for (const auto v : view.volumes()) {
-    if (v.name().starts_with(kTokenVolumePrefix) && v.has_projected()) {
-      name = v.name();
-    }
+    if (name.empty() && v.name().starts_with(kTokenVolumePrefix)) name = v.name();
   }
   if (name.empty()) {
     name = std::string(kTokenVolumePrefix) + call.core.env.random->name_suffix(5);
@@ -98,21 +92,28 @@ Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
 
 }  // namespace
 
+bool is_mirror(const Value& pod) {
+  return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
+}
+
+Result<ItemPtr> service_account_of(const Call& call, const Value& pod) {
+  const auto& name = corev1::Pod(pod).spec().service_account_name();
+  const std::string& ns = call.target.ns;
+  if (ItemPtr item = call.core.find_for(call.context, "serviceaccounts", ns, name)) return item;
+  return forbid(call, pod,
+                "error looking up service account " + ns + "/" + name + ": serviceaccount \"" +
+                    name + "\" not found");
+}
+
 Result<void> apply_service_account(Call& call, Value& pod) {
-  if (is_mirror(pod)) return {};
+  if (is_mirror(pod)) return check_mirror_pod(call, pod);
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec view = spec.view();
   std::string name = view.service_account_name();
   if (name.empty()) name = view.service_account();
   if (name.empty()) name = "default";
   spec.set_service_account_name(name).set_service_account(name);
-  const std::string& ns = call.target.ns;
-  const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", ns, name);
-  if (!item) {
-    return forbid(call, pod,
-                  "error looking up service account " + ns + "/" + name + ": serviceaccount \"" +
-                      name + "\" not found");
-  }
+  SKIFF_TRY(const ItemPtr item, service_account_of(call, pod));
   const ObjectPtr object = object_of(item);
   const corev1::ServiceAccount account(object->root());
   bool mount =

@@ -83,12 +83,18 @@ Result<void> check(const Call& call, const Policies& policies, const Value& pod,
   return {};
 }
 
+bool is_listed(const std::vector<std::string>& exemptions, std::string_view name) {
+  return !name.empty() && std::ranges::count(exemptions, name) > 0;
+}
+
 // Warns once per set of violations: "web (and 2 other pods): privileged, hostPort".
 void warn_about_pods(const Call& call, const std::string& ns, const Policy& policy) {
   std::map<std::string, std::vector<std::string>> names;
   for (const ItemPtr& item : call.core.all("", "pods", ns)) {
     const ObjectPtr pod = object_of(item);
     const corev1::Pod view(pod->root());
+    const auto& runtime_class = view.spec().runtime_class_name();
+    if (is_listed(call.core.options.admission->exempt_runtime_classes, runtime_class)) continue;
     const auto found = rules::violations(policy, view.metadata(), view.spec());
     if (found.empty()) continue;
     names[rules::describe(found, false)].push_back(pod->name());
@@ -105,6 +111,11 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
   }
   std::sort(warnings.begin(), warnings.end());
   for (std::string& w : warnings) call.warn(std::move(w));
+}
+
+bool is_privileged_policy(const Policies& policies) {
+  return policies.enforce.level == Level::privileged && policies.warn.level == Level::privileged &&
+         policies.audit.level == Level::privileged;
 }
 
 Result<void> check_namespace(const Call& call, const AdmissionRequest& request) {
@@ -127,26 +138,24 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
   const bool not_stricter =
       policies.enforce.minor == old.enforce.minor && policies.enforce.level <= old.enforce.level;
   const bool may_be_stricter = request.old && !(policies.enforce == old.enforce) && !not_stricter;
-  if (may_be_stricter && policies.enforce.level != Level::privileged) {
-    warn_about_pods(call, name, policies.enforce);
+  const bool restricts_more = may_be_stricter && policies.enforce.level != Level::privileged;
+  if (!is_listed(call.core.options.admission->exempt_namespaces, name)) {
+    if (restricts_more) warn_about_pods(call, name, policies.enforce);
+  } else if ((restricts_more || !request.old) && !is_privileged_policy(policies) &&
+             !(policies.enforce == defaults.enforce && policies.audit == defaults.audit &&
+               policies.warn == defaults.warn)) {
+    call.warn("namespace \"" + name + "\" is exempt from Pod Security, so its labels are ignored");
   }
   return {};
 }
 
-bool is_privileged_policy(const Policies& policies) {
-  return policies.enforce.level == Level::privileged && policies.warn.level == Level::privileged &&
-         policies.audit.level == Level::privileged;
-}
-
-// Checks the exemptions in the admission configuration.
-bool is_exempt(const Call& call, const Value& pod) {
+// Returns the type of the configured exemption that applies, or null.
+const char* exemption_of(const Call& call, const Value& pod) {
   const AdmissionSettings& settings = *call.core.options.admission;
-  const auto has = [](const std::vector<std::string>& list, std::string_view name) {
-    return !name.empty() && std::find(list.begin(), list.end(), name) != list.end();
-  };
-  return has(settings.exempt_namespaces, call.target.ns) ||
-         has(settings.exempt_runtime_classes, corev1::Pod(pod).spec().runtime_class_name()) ||
-         (call.context.user && has(settings.exempt_users, call.context.user->name));
+  if (is_listed(settings.exempt_namespaces, call.target.ns)) return "namespace";
+  if (call.context.user && is_listed(settings.exempt_users, call.context.user->name)) return "user";
+  const auto& runtime_class = corev1::Pod(pod).spec().runtime_class_name();
+  return is_listed(settings.exempt_runtime_classes, runtime_class) ? "runtimeClass" : nullptr;
 }
 
 }  // namespace
@@ -172,7 +181,10 @@ Result<void> check_pod_security(Call& call, const AdmissionRequest& request) {
       (ns->value.find(kPodSecurityPrefix) == std::string::npos && is_privileged_policy(defaults)))
     return {};
   const Value& subject = pod ? *request.object : *pod_template;
-  if (is_exempt(call, subject)) return {};
+  if (const char* exemption = exemption_of(call, subject)) {
+    call.context.annotate(std::string(kPodSecurityPrefix) + "exempt", exemption);
+    return {};
+  }
   const Policies policies = rules::policies_of(
       api::object_meta(object_of(ns)->root()).labels().json(), nullptr, defaults);
   return check(call, policies, subject, pod);

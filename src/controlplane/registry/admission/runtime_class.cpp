@@ -3,6 +3,7 @@
 #include "admission/steps.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/views/node.hpp"
 
 namespace skiff::registry::admission {
@@ -36,12 +37,7 @@ Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Valu
     }
     spec.node_selector().set(m.name, m.value.as_string());
   }
-  for (const auto t : scheduling.tolerations()) {
-    const auto existing = spec.view().tolerations().json().items();
-    if (std::find(existing.begin(), existing.end(), t.json()) == existing.end()) {
-      spec.tolerations().add(t);
-    }
-  }
+  if (scheduling.is_set()) merge_tolerations(pod, scheduling.tolerations().json());
   return {};
 }
 
@@ -63,7 +59,7 @@ Result<void> check_overhead(Call& call, const Value& pod) {
   const auto runtime = api::view_or_null<nodev1::RuntimeClass>(object ? &object->root() : nullptr);
   const auto fixed = runtime.overhead().pod_fixed();
   const auto requested = corev1::Pod(pod).spec().overhead();
-  if (fixed.empty() ? requested.empty() : requested.json() == fixed.json()) return {};
+  if (api::amounts_of(requested.json()) == api::amounts_of(fixed.json())) return {};
   return rejected(call, pod,
                   fixed.empty()
                       ? "Pod Overhead set without corresponding RuntimeClass defined Overhead"

@@ -52,6 +52,7 @@ constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlug
     {"DefaultIngressClass", true},
     {"DenyServiceExternalIPs", false},
     {"PodTopologyLabels", true},
+    {"NodeDeclaredFeatureValidator", true},
     {"PodResizeValidator", true},
     {"", true},  // extensions
     {"MutatingAdmissionPolicy", true},
@@ -65,7 +66,6 @@ constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlug
 // Enabling or disabling these has no effect: skiff lacks their features, or, for the first, always
 // makes the check.
 constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
-                                                 "NodeDeclaredFeatureValidator",
                                                  "PodGroupProtection", "PodGroupWorkloadExists"};
 
 std::string all_names() {

@@ -15,6 +15,7 @@ Result<void> AdmissionPlugin::mutate(const AdmissionRequest&) { return {}; }
 Result<AdmissionPlugin::Verdict> AdmissionPlugin::validate(const AdmissionRequest&) {
   return Verdict::admitted;
 }
+Result<void> AdmissionPlugin::renew(const AdmissionRequest&) { return {}; }
 bool AdmissionPlugin::has_hooks(Operation, const Target&) { return false; }
 Task<Result<void>> AdmissionPlugin::mutate_async(const AdmissionRequest*, ReinvocationState*) {
   co_return Result<void>();
@@ -34,6 +35,13 @@ void AdmissionChain::assign(std::vector<PluginEntry> entries, const AdmissionSet
 Result<void> AdmissionChain::mutate(const AdmissionRequest& request) const {
   for (const auto& plugin : plugins_) {
     if (plugin->handles(*request.resource)) SKIFF_CHECK(plugin->mutate(request));
+  }
+  return {};
+}
+
+Result<void> AdmissionChain::renew(const AdmissionRequest& request) const {
+  for (const auto& plugin : plugins_) {
+    if (plugin->handles(*request.resource)) SKIFF_CHECK(plugin->renew(request));
   }
   return {};
 }

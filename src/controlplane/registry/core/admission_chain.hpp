@@ -9,6 +9,12 @@ inline bool is_for_binding(const AdmissionRequest& request) {
   return request.target->subresource == "binding" || request.resource->is("", "bindings");
 }
 
+// False for the creation of a Binding, Eviction or TokenRequest.
+inline bool creates_object(const AdmissionRequest& request) {
+  return request.operation == Operation::create && request.target->subresource.empty() &&
+         !is_for_binding(request);
+}
+
 // How far one attempt of a write has come in the validating phase.
 struct ValidationProgress {
   std::uint16_t next = 0;   // index of the plugin
@@ -24,6 +30,7 @@ class AdmissionChain {
   const std::vector<std::shared_ptr<AdmissionPlugin>>& plugins() const { return plugins_; }
 
   Result<void> mutate(const AdmissionRequest& request) const;
+  Result<void> renew(const AdmissionRequest& request) const;
   bool has_hooks(Operation operation, const Target& target) const;
   // Between two rounds of hooks, `reinvoke` repeats mutate(); it may be empty.
   Task<Result<void>> call_mutating_hooks(const AdmissionRequest* request,

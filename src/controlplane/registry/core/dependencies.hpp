@@ -13,6 +13,9 @@ struct Dependencies {
   std::vector<store::Guard> guards;
   std::vector<store::Op> puts;
   std::vector<store::Increment> increments;
+  // What the write takes from the ServiceAllocator.
+  std::vector<std::string> cluster_ips;
+  std::vector<int> node_ports;
 };
 
 // Counters detect concurrent writes that take from the same supply. Subjects may share a counter,

@@ -56,6 +56,33 @@ std::uint64_t static_band(std::uint64_t size, std::uint64_t lowest, std::uint64_
   return std::min(std::max(size / divisor, lowest), highest);
 }
 
+// Returns a random free one of the values at the offsets [from, to). It avoids those in `chosen`,
+// or else takes the oldest of them, and moves its result to the end of that list.
+template <class T>
+std::optional<T> choose_free(Random& random, std::uint64_t from, std::uint64_t to,
+                             const auto& value_at, const auto& is_free, std::deque<T>& chosen) {
+  constexpr std::size_t kMaxChosen = 512;
+  if (from >= to) return std::nullopt;
+  const std::uint64_t start = random.below(to - from);
+  std::optional<T> out;
+  auto oldest = chosen.end();
+  for (std::uint64_t i = 0; i < to - from && !out; ++i) {
+    const T value = value_at(from + (start + i) % (to - from));
+    if (!is_free(value)) continue;
+    const auto at = std::ranges::find(chosen, value);
+    if (at == chosen.end()) out = value;
+    oldest = std::min(oldest, at);
+  }
+  if (!out) {
+    if (oldest == chosen.end()) return std::nullopt;
+    out = *oldest;
+    chosen.erase(oldest);
+  }
+  if (chosen.size() == kMaxChosen) chosen.pop_front();
+  chosen.push_back(*out);
+  return out;
+}
+
 }  // namespace
 
 std::string_view name_of(IpFamily family) noexcept {
@@ -202,17 +229,15 @@ bool ServiceAllocator::is_free(const address& ip) const {
   return labels[kAddressManagerLabel] == "ipallocator.k8s.io";
 }
 
-Result<address> ServiceAllocator::choose_ip(IpFamily family) const {
+Result<address> ServiceAllocator::choose_ip(IpFamily family) {
   for (const Pool& pool : pools_of(family)) {
     const std::uint64_t first = 1;
     const std::uint64_t low = std::clamp(static_band(pool.size, 16, 256, 16), first, pool.end());
     for (const auto& [from, to] : {std::pair(low, pool.end()), std::pair(first, low)}) {
-      if (from >= to) continue;
-      const std::uint64_t start = random_->below(to - from);
-      for (std::uint64_t i = 0; i < to - from; ++i) {
-        const address ip = address_at(pool, from + (start + i) % (to - from));
-        if (is_free(ip)) return ip;
-      }
+      const auto ip = choose_free(
+          *random_, from, to, [&](std::uint64_t offset) { return address_at(pool, offset); },
+          [&](const address& a) { return is_free(a); }, chosen_addresses_);
+      if (ip) return *ip;
     }
   }
   return unavailable("range is full");
@@ -241,19 +266,18 @@ Result<std::string> ServiceAllocator::take_ip(const std::string& requested, IpFa
   if (const std::string key = ip_address_key(ip); !store_->get(key)) {
     write.guards.push_back({store::Range::key(key), 0});
   }
-  return requested.empty() ? ip.to_string() : requested;
+  return write.cluster_ips.emplace_back(requested.empty() ? ip.to_string() : requested);
 }
 
-Result<int> ServiceAllocator::choose_port(const std::set<int>& own) const {
-  const int count = port_max_ - port_min_ + 1;
-  const int low = static_cast<int>(static_band(static_cast<std::uint64_t>(count), 16, 128, 32));
-  for (const auto& [from, to] : {std::pair(low, count), std::pair(0, low)}) {
-    if (from >= to) continue;
-    const int start = static_cast<int>(random_->below(static_cast<std::uint64_t>(to - from)));
-    for (int i = 0; i < to - from; ++i) {
-      const int port = port_min_ + from + (start + i) % (to - from);
-      if (!ports_.contains(port) && !own.contains(port)) return port;
-    }
+Result<int> ServiceAllocator::choose_port(const std::set<int>& own) {
+  const std::uint64_t first = 0, count = static_cast<std::uint64_t>(port_max_ - port_min_) + 1;
+  const std::uint64_t low = static_band(count, 16, 128, 32);
+  for (const auto& [from, to] : {std::pair(low, count), std::pair(first, low)}) {
+    const auto port = choose_free(
+        *random_, from, to,
+        [&](std::uint64_t offset) { return port_min_ + static_cast<int>(offset); },
+        [&](int p) { return !ports_.contains(p) && !own.contains(p); }, chosen_ports_);
+    if (port) return *port;
   }
   return unavailable("range is full");
 }
@@ -271,7 +295,16 @@ Result<int> ServiceAllocator::take_port(int requested, const std::set<int>& own,
     return Error{Code::already_exists, "provided port is already allocated"};
   }
   add_once(write, kPortCounters.read(*store_, static_cast<std::uint64_t>(port)));
-  return port;
+  return write.node_ports.emplace_back(port);
+}
+
+bool ServiceAllocator::take_again(const Dependencies& earlier, Dependencies& write) {
+  const auto takes_ip = [&](const std::string& ip) {
+    return take_ip(ip, *family_of(ip), write).has_value();
+  };
+  const auto takes_port = [&](int port) { return take_port(port, {}, write).has_value(); };
+  return std::ranges::all_of(earlier.cluster_ips, takes_ip) &&
+         std::ranges::all_of(earlier.node_ports, takes_port);
 }
 
 }  // namespace skiff::registry

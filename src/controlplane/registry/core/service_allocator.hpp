@@ -7,6 +7,7 @@
 #pragma once
 
 #include <boost/asio/ip/address.hpp>
+#include <deque>
 #include <optional>
 #include <set>
 #include <string>
@@ -42,6 +43,8 @@ class ServiceAllocator {
   Result<std::string> take_ip(const std::string& requested, IpFamily family, Dependencies& write);
   // The same for a port, with 0 for any. The ports in `own` count as used.
   Result<int> take_port(int requested, const std::set<int>& own, Dependencies& write);
+  // Takes for `write` what `earlier` took. Returns false if some of that is no longer free.
+  bool take_again(const Dependencies& earlier, Dependencies& write);
 
  private:
   using Address = asio::ip::address;
@@ -58,9 +61,9 @@ class ServiceAllocator {
   void record(const store::ItemPtr& service, bool used);
   std::vector<Pool> pools_of(IpFamily family) const;
   bool is_free(const Address& address) const;
-  Result<Address> choose_ip(IpFamily family) const;
+  Result<Address> choose_ip(IpFamily family);
   Result<Address> check_ip(const std::string& text) const;
-  Result<int> choose_port(const std::set<int>& own) const;
+  Result<int> choose_port(const std::set<int>& own);
   static Address address_at(const Pool& pool, std::uint64_t offset);
   static Result<Pool> parse_pool(std::string_view cidr);
 
@@ -74,6 +77,9 @@ class ServiceAllocator {
   std::unique_ptr<store::Watch> services_;
   std::multiset<Address> addresses_;
   std::multiset<int> ports_;
+  // The last choices, oldest first. Their writes may still be waiting for a webhook.
+  std::deque<Address> chosen_addresses_;
+  std::deque<int> chosen_ports_;
 };
 
 }  // namespace skiff::registry

@@ -90,6 +90,8 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
   return {};
 }
 
+constexpr const char* kRepeatedOwners = ".metadata.ownerReferences: duplicate entries were removed";
+
 // Returns whether there were any.
 bool drop_repeated_owners(Value& doc) {
   if (api::object_meta(doc).owner_references().size() < 2) return false;
@@ -226,8 +228,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     return bad_request(cannot_handle(target, doc, ok.error().message));
   }
   SKIFF_CHECK(report_strict_errors(target, doc, std::move(unknown), context, patch));
-  if (repeated_owners && context.warnings)
-    context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
+  if (repeated_owners) context.warn(kRepeatedOwners);
   const auto metadata = edit_metadata(doc);
   metadata.clear_self_link();
   const auto& ns = metadata.view().namespace_();
@@ -244,6 +245,10 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
                   ") does not match the namespace on the request (" + target.ns + ")");
   }
   return {};
+}
+
+void remove_repeated_owners(Value& doc, const WriteContext& context) {
+  if (drop_repeated_owners(doc)) context.warn(kRepeatedOwners);
 }
 
 Result<void> decode_request(const Target& target, Value& doc, const WriteContext& context) {
@@ -411,6 +416,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   request.context = &context;
   request.dependencies = &plan.dependencies;
   if (plan.operation != Operation::remove) request.object = &plan.document;
+  if (request.object && plan.is_object) request.managed_fields = &plan.managed_fields;
   if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
   if (plan.replaces && plan.operation != Operation::create) {
     const bool scale = write.target.subresource == "scale";

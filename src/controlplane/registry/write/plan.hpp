@@ -21,6 +21,7 @@ struct Plan {
   // Only for a custom object.
   ItemPtr stored;  // `replaces` as the store has it
   Conversions conversions;
+  ItemPtr definition;  // its CRD
 
   // From draft() on.
 
@@ -66,9 +67,13 @@ std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 std::size_t size_of_work(const Core& core, const Write& write);
 
 // Drafts, admits and finishes one attempt, and consumes write->object. It changes nothing but its
-// arguments. `lock` takes keys_to_lock(), and is released while a webhook is called.
+// arguments. `lock` takes keys_to_lock(), and is released while a webhook is called. `plan` is new,
+// or one that hooks have admitted and the store has rejected; that is kept if it is still valid.
 Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* context, Plan* plan,
                              KeyedMutex::Lock* lock);
+
+// Whether the rules of a webhook or policy match the write.
+bool needs_external_admission(const Core& core, const Write& write);
 
 // The steps of make_plan().
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
@@ -132,6 +137,8 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 // `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
 Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
                              const WriteContext& context, const Write* patch = nullptr);
+// Removes repeated owner references, with a warning.
+void remove_repeated_owners(Value& doc, const WriteContext& context);
 // Fails unless `doc` has the name that the URL has.
 Result<void> check_name(const Target& target, const Value& doc);
 // Validates a document in the version keys::hub(), and reports warnings.

@@ -27,7 +27,7 @@ Error terminating_definition() {
 void generate_name(Core& core, api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
   const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
   if (base.empty()) return;  // validation reports the missing name
-  // A draft that is repeated for a conversion must produce the same document.
+  // A stage that is repeated for a conversion must produce the same document.
   if (!plan.name_suffix) plan.name_suffix = core.env.random->name_suffix(kSuffixLength);
   metadata.set_name(base + *plan.name_suffix);
 }
@@ -63,6 +63,8 @@ void inherit_labels(Value& job) {
 Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   Value& doc = plan.document;
   const Strategy& strategy = strategy_of(call.resource);
+  // As upstream, mutating admission sees no generated name, and may choose one itself.
+  if (api::object_meta(doc).name().empty()) generate_name(call.core, edit_metadata(doc), plan);
   fill_system_fields(call.core, doc, strategy);
   SKIFF_CHECK(fill_status(*call.target.resource, strategy, doc));
   // A CRD may have a default for the status that was just removed.
@@ -113,12 +115,10 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
       !context.dry_run && target.name.empty() &&
       parse_integer<std::uint64_t>(metadata.view().resource_version()).value_or(0) != 0;
   metadata.clear_resource_version();
-  if (!target.name.empty()) {
-    SKIFF_CHECK(check_name(target, doc));
-  } else if (metadata.view().name().empty()) {
-    generate_name(core, metadata, plan);
-  }
+  if (!target.name.empty()) SKIFF_CHECK(check_name(target, doc));
   // The server sets these, so the creator does not own them.
+  metadata.clear_uid();
+  metadata.clear_creation_timestamp();
   metadata.clear_deletion_timestamp();
   metadata.clear_deletion_grace_period_seconds();
   plan.unlabeled = metadata.view().labels().empty();

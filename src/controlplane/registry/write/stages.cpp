@@ -36,7 +36,9 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
     // So a container that a webhook adds gets its token and its default limits too.
     reinvoke = [&] { return run_mutating_plugins(call, plan->document, request.old); };
   }
-  co_return co_await core->chain.call_mutating_hooks(&request, std::move(reinvoke));
+  SKIFF_CO_CHECK(co_await core->chain.call_mutating_hooks(&request, std::move(reinvoke)));
+  if (request.object) remove_repeated_owners(plan->document, *context);
+  co_return Result<void>();
 }
 
 Task<Result<void>> resume_validation(Core* core, const Write* write, const WriteContext* context,
@@ -47,12 +49,6 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
 
 constexpr std::size_t kExpansion = 4;  // from JSON to a document
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
-
-bool needs_external_admission(const Core& core, const Write& write) {
-  if (!core.admission) return false;
-  return core.chain.has_hooks(operation_of(write), write.target) ||
-         (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
-}
 
 // The CRD may have changed since the request was routed, or before that without this server
 // knowing. An outdated schema would silently prune new fields.
@@ -65,6 +61,7 @@ Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
     return Error{Code::not_found, "the server could not find the requested resource"};
   }
   plan.dependencies.guards.push_back({store::Range::key(crd->key), crd->modified});
+  plan.definition = crd;
   target.resource = std::move(served);
   return {};
 }
@@ -73,6 +70,47 @@ Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
 // may act on an eviction that the disruption budget refuses for now.
 bool is_evaluated_last(const Plan& plan) {
   return plan.operation == Operation::create && !plan.is_object;
+}
+
+// Finishes an admitted Binding, Eviction or TokenRequest for the newest version of its object.
+Result<void> evaluate(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  // Another object of that name has not been admitted, so the commit must fail for it.
+  const auto current = core.store.get(plan.replaces->key);
+  if (current && (*current)->created == plan.replaces->created) plan.replaces = *current;
+  return finish(core, write, context, plan);
+}
+
+// Whether two versions of a CRD differ at most in their status, labels and the like.
+bool is_same_definition(const ItemPtr& a, const ItemPtr& b) {
+  const ObjectPtr first = object_of(a), second = object_of(b);
+  return a->created == b->created && first->deleting() == second->deleting() &&
+         api::object_meta(first->root()).generation() ==
+             api::object_meta(second->root()).generation();
+}
+
+// Brings a plan that hooks have admitted up to date without calling them. Returns false if that is
+// impossible, because its object or CRD has changed, or an address or port in it has been taken.
+Result<bool> renew(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  const Dependencies earlier = std::exchange(plan.dependencies, {});
+  const auto current = core.store.get(plan.op->key);
+  if (is_evaluated_last(plan)) {
+    if (!current || (*current)->created != plan.replaces->created) return false;
+    plan.op.reset();
+    plan.removed = false;
+    SKIFF_CHECK(evaluate(core, write, context, plan));
+    return true;
+  }
+  if (plan.op->expect != (current ? (*current)->modified : 0)) return false;
+  Target& target = write.target;
+  if (target.resource->namespaced) target.ns = keys::namespace_of(plan.op->key);
+  if (const ItemPtr definition = plan.definition) {
+    SKIFF_CHECK(use_current_definition(core, target, plan));
+    if (!is_same_definition(definition, plan.definition)) return false;
+  }
+  if (!core.services.take_again(earlier, plan.dependencies)) return false;
+  if (!plan.validation.only_hooks)
+    SKIFF_CHECK(core.chain.renew(admission_request(write, context, plan)));
+  return true;
 }
 
 // Like draft(), but can be repeated if it fails for a pending conversion.
@@ -113,14 +151,16 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
   }
   if (write.target.resource->custom) SKIFF_CHECK(to_storage(write.target, plan));
   stage = Stage::done;
-  if (!is_evaluated_last(plan)) return {};
-  // Another object of that name has not been admitted, so the commit must fail for it.
-  const auto current = core.store.get(plan.replaces->key);
-  if (current && (*current)->created == plan.replaces->created) plan.replaces = *current;
-  return finish(core, write, context, plan);
+  return is_evaluated_last(plan) ? evaluate(core, write, context, plan) : Result<void>();
 }
 
 }  // namespace
+
+bool needs_external_admission(const Core& core, const Write& write) {
+  if (!core.admission) return false;
+  return core.chain.has_hooks(operation_of(write), write.target) ||
+         (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
+}
 
 // Some small requests can cause much work, such as those with CEL rules; they count as large.
 std::size_t size_of_work(const Core& core, const Write& write) {
@@ -143,6 +183,11 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
                              KeyedMutex::Lock* lock) {
   const std::vector<std::string> keys = keys_to_lock(*core, *write);
   if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
+  if (plan->op) {
+    SKIFF_CO_TRY(const bool renewed, renew(*core, *write, *context, *plan));
+    if (renewed) co_return Result<void>();
+    *plan = Plan();
+  }
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
   plan->validation.with_hooks = needs_external_admission(*core, *write);

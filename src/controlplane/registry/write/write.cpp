@@ -189,15 +189,18 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
   WriteProgress progress{.current = !core->store.may_lag()};
-  if (needs_barrier_first(write, context))
+  // Webhooks are called only once, so what selects them and what they see must be current.
+  if (needs_barrier_first(write, context) ||
+      (!progress.current && needs_external_admission(*core, write)))
     SKIFF_CO_CHECK(co_await catch_up(core, &context, &progress));
+  std::unique_ptr<Plan> admitted;  // of the last attempt, if it had hooks
   for (int attempt = 1;; ++attempt) {
     while (AdmissionPlugin* plugin = next_to_prepare(*core, write, context, progress)) {
       SKIFF_CO_CHECK(co_await plugin->prepare(&write, &context));
     }
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
-    Plan plan;
+    Plan plan = admitted ? std::move(*std::exchange(admitted, nullptr)) : Plan();
     Result<void> planned;
     try {
       planned = co_await make_plan(core, &write, &context, &plan, &lock);
@@ -207,6 +210,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     if (planned) planned = check_depth(plan);
     if (planned && plan.op && !plan.dry_run) {
       const std::string key = plan.op->key;
+      if (plan.validation.with_hooks) admitted = std::make_unique<Plan>(plan);
       SKIFF_CO_TRY(auto transaction, take_transaction(*core, context, plan));
       const auto results = co_await core->store.commit(std::move(transaction));
       const Result<ItemPtr>& committed = results.front();

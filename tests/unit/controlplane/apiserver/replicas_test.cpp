@@ -488,7 +488,7 @@ class SlowAdmission final : public registry::Admission, public registry::Admissi
   Clock& clock_;
 };
 
-TEST_CASE("a webhook that refuses is asked again only if the server was behind") {
+TEST_CASE("a webhook that refuses is asked once, also by a server that is behind") {
   Replicas r;
   SlowAdmission admission(r.clock);
   admission.released = true;
@@ -498,7 +498,59 @@ TEST_CASE("a webhook that refuses is asked again only if the server was behind")
   CHECK(admission.calls == 1);
   send_to_leader(r, "POST", kMaps, named("d"));
   CHECK(r.status(1, "POST", kMaps, named("c")) == 403);
-  CHECK(admission.calls == 3);
+  CHECK(admission.calls == 2);
+}
+
+Task<void> create_in_process(client::Client* client, client::Ref ref, std::string body,
+                             std::optional<Code>* error) {
+  const auto created = co_await client->create(ref, api::parse_json(body).value(), {});
+  if (!created) *error = created.error().code;
+}
+
+TEST_CASE("an admitted write is checked again without its webhooks") {
+  Replicas r;
+  const std::string ns = "/api/v1/namespaces/n";
+  send_to_leader(r, "POST", "/api/v1/namespaces", named("n"));
+  SlowAdmission admission(r.clock);
+  r.registry(1).set_admission(&admission);
+  registry::DirectClient client(r.registry(1), registry::master_user("test"), {});
+  const std::string spec = R"("spec":{"type":"NodePort","ports":[{"port":80,"nodePort":30080}]})";
+  std::optional<Code> error, expected;
+  TaskGroup group(r.env.executor);
+  group.spawn("write", create_in_process(&client, client::resources::kServices.at("n", ""),
+                                         named("s", spec), &error));
+  r.run(r.clock.sleep_for(1s));
+  REQUIRE(admission.calls == 1);
+
+  SECTION("its namespace changes") {
+    send_to_leader(r, "PUT", ns, R"({"metadata":{"name":"n","labels":{"a":"b"}}})");
+  }
+  SECTION("a port with the same counter is taken") {
+    send_to_leader(
+        r, "POST", ns + "/services",
+        named("t", R"("spec":{"type":"NodePort","ports":[{"port":80,"nodePort":30144}]})"));
+  }
+  SECTION("a quota with room appears") {
+    send_to_leader(r, "POST", ns + "/resourcequotas",
+                   named("q", R"("spec":{"hard":{"services":"1"}})"));
+  }
+  SECTION("a full quota appears") {
+    send_to_leader(r, "POST", ns + "/resourcequotas",
+                   named("q", R"("spec":{"hard":{"services":"0"}})"));
+    expected = Code::forbidden;
+  }
+  SECTION("its namespace is deleted") {
+    send_to_leader(r, "DELETE", ns);
+    expected = Code::forbidden;
+  }
+  SECTION("its port is taken") {
+    send_to_leader(r, "POST", ns + "/services", named("t", spec));
+    expected = Code::invalid;
+  }
+  admission.released = true;
+  r.run(group.join());
+  CHECK(error == expected);
+  CHECK(admission.calls == 1);
 }
 
 struct TestLeadership final : registry::Leadership {
@@ -506,13 +558,6 @@ struct TestLeadership final : registry::Leadership {
   store::Revision election_term() const override { return 0; }
   bool held = true;
 };
-
-Task<void> create_service(client::Client* client, std::optional<Code>* error) {
-  const client::Ref ref = client::resources::kServices.at("default", "");
-  const auto created =
-      co_await client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
-  if (!created) *error = created.error().code;
-}
 
 TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved") {
   Replicas r;
@@ -525,8 +570,10 @@ TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved
                                 {.leadership = leadership});
   std::optional<Code> error;
   TaskGroup group(r.env.executor);
-  group.spawn("write", create_service(&client, &error));
-  r.settle();
+  group.spawn("write", create_in_process(&client, client::resources::kServices.at("default", ""),
+                                         named("first", kNodePort), &error));
+  r.run(r.clock.sleep_for(1s));
+  REQUIRE(admission.calls == 1);
 
   SECTION("cancelled during admission") {
     group.cancel();
