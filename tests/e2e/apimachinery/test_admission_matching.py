@@ -3,7 +3,7 @@ import http.server
 
 import pytest
 
-from common import wait_equal, wait_for
+from common import wait_for
 from extensions import ADMISSION, admission_rule, admission_webhook, bound_policy, crd, crd_version, establish
 from extensions import patch_response, webhook_configuration
 from manifests import busybox_pod, manifest
@@ -23,17 +23,6 @@ def decide(path, request):
 @pytest.fixture(scope="module")
 def hooks():
     return admission_webhook(decide)
-
-
-@pytest.fixture
-def configure(admin):
-    """Creates objects for this test only. That they can be deleted shows that no rule prevents its own removal."""
-    created = []
-    yield lambda *manifests: created.extend(map(admin.create, manifests))
-    for one in created:
-        admin.delete(one["kind"], one["metadata"]["name"])
-    canary = manifest("ConfigMap", "canary")
-    wait_equal(lambda: admin.request("POST", admin.path("cm", dryRun="All"), canary).status, 201)
 
 
 @pytest.fixture

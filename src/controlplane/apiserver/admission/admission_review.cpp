@@ -3,6 +3,7 @@
 #include "common/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/api/null_fields.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
@@ -35,13 +36,15 @@ void set_kind(api::Editor<admissionv1::GroupVersionKind> out, const api::Resourc
 
 Value options_of(const AdmissionRequest& request, std::string_view kind) {
   Value out;
-  // UpdateOptions has the same fields, and DeleteOptions all but fieldManager.
+  // UpdateOptions has the same fields, and DeleteOptions has dryRun.
   const auto options = api::edit<metav1::CreateOptions>(out);
   options.set_kind(kind).set_api_version("meta.k8s.io/v1");
   if (request.dry_run()) options.dry_run().add("All");
   const api::DeleteOptions* delete_options = request.delete_options;
   if (!delete_options) {
-    if (!request.context->manager.empty()) options.set_field_manager(request.context->manager);
+    const registry::WriteContext& context = *request.context;
+    if (!context.given_manager.empty()) options.set_field_manager(context.given_manager);
+    if (!context.given_validation.empty()) options.set_field_validation(context.given_validation);
     return out;
   }
   const auto deletion = api::edit<metav1::DeleteOptions>(out);
@@ -73,17 +76,40 @@ OperationName operation_name(Operation operation) {
   return {};
 }
 
-Result<void> VersionedAttributes::accept_mutation(Value next) {
+Value as_sent(Value object) {
+  api::add_null_fields(object);
+  return object;
+}
+
+Value extract_managed_fields(Value& doc) {
+  Value list = api::object_meta(doc).managed_fields().json();
+  if (!list.is_null())
+    api::edit<metav1::PartialObjectMetadata>(doc).metadata().clear_managed_fields();
+  return list;
+}
+
+void insert_managed_fields(Value& doc, const Value& list) {
+  if (list.is_null()) return;
+  api::edit<metav1::PartialObjectMetadata>(doc).metadata().set_managed_fields(
+      api::ListView<metav1::ManagedFieldsEntry>(list));
+}
+
+Result<void> VersionedAttributes::accept_mutation(Value next, UnknownFields unknown_fields) {
   const metav1::PartialObjectMetadata before(object);
   if (before.kind() == resource->kind) {
+    const Value managed_fields = extract_managed_fields(next);  // checked by convert_back()
     // A custom object may have fields of the request's version that this one lacks.
     Value unpruned = resource->custom ? next : Value();
-    SKIFF_CHECK(api::decode(*resource->type, next, nullptr));
+    std::vector<std::string> unknown;
+    const bool strict = unknown_fields == UnknownFields::refuse && !resource->custom;
+    SKIFF_CHECK(api::decode(*resource->type, next, strict ? &unknown : nullptr));
+    if (!unknown.empty()) return Error{Code::internal, "strict decoding error: " + unknown.front()};
     if (resource->custom) {
       api::edit<metav1::PartialObjectMetadata>(unpruned).set_metadata(api::object_meta(next));
       next = std::move(unpruned);
     }
     api::apply_defaults(*resource, next);
+    insert_managed_fields(next, managed_fields);
   }
   const metav1::PartialObjectMetadata after(next);
   const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
@@ -101,10 +127,16 @@ Error rejection(const AdmissionRequest& request, Code code, const std::string& r
   details->group = r.group;
   details->kind = r.plural;
   details->name = request.name();
+  if (details->name.empty()) details->name = api::object_meta(request.object).generate_name();
   details->causes.push_back({"", reason, ""});
   std::string text = details->kind + (r.group.empty() ? "" : "." + details->group) + " \"" +
                      details->name + "\" is forbidden: " + reason;
   return {code, std::move(text), std::move(details)};
+}
+
+std::string_view namespace_name_of(const AdmissionRequest& request) {
+  if (request.target->resource->is("", "namespaces")) return request.name();
+  return request.target->ns;
 }
 
 Value request_document(const api::Resource& matched, const AdmissionRequest& request) {
@@ -120,8 +152,7 @@ Value request_document(const api::Resource& matched, const AdmissionRequest& req
   set_resource(out.request_resource(), served);
   if (!target.subresource.empty()) out.set_request_sub_resource(target.subresource);
   if (!request.name().empty()) out.set_name(request.name());
-  if (!target.ns.empty()) out.set_namespace(target.ns);
-  if (served.group.empty() && served.kind == "Namespace") out.set_namespace(request.name());
+  if (const std::string_view ns = namespace_name_of(request); !ns.empty()) out.set_namespace(ns);
   out.set_operation(operation);
   const Value user = user_info(*request.context->user);
   out.set_user_info(api::authenticationv1::UserInfo(user));
@@ -163,7 +194,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   set("object", &versioned.object);
   set("oldObject", &versioned.old);
   set("request", &request_);
-  set("namespaceObject", namespace_ ? &namespace_->root() : nullptr);
+  start_budget();
   const registry::Target& target = *request.target;
   bindings_.request.group = target.resource->group;
   bindings_.request.resource = target.resource->plural;
@@ -175,6 +206,12 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
     if (known == decisions_.end()) throw Undecided{check};
     return known->second;
   };
+}
+
+void RequestExpressions::start_budget(std::uint64_t budget) {
+  budget_ = budget;
+  decisions_.clear();
+  set("namespaceObject", namespace_ ? &namespace_->root() : nullptr);
 }
 
 RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessRequest& check) {
@@ -192,7 +229,7 @@ bool RequestExpressions::allows(const api::cel::AccessRequest& check) {
   a.subresource = check.subresource;
   a.ns = check.ns;
   a.name = check.name;
-  a.narrow(check.label_selector, check.field_selector);
+  a.set_selectors(check.label_selector, check.field_selector);
   if (check.user.empty()) return checks_.allows(*user_, a);
   User account;
   account.name = check.user;
@@ -263,10 +300,14 @@ Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* progra
 }
 
 Task<Result<bool>> RequestExpressions::all_match(const std::vector<api::cel::Program>* conditions) {
+  constexpr std::uint64_t kConditionsBudget = 2'500'000;
+  start_budget(kConditionsBudget);
+  set("namespaceObject", nullptr);  // as upstream, although it is declared
   std::optional<Error> failure;
   for (const api::cel::Program& c : *conditions) {
     const auto matched = co_await evaluate(&c);
     if (!matched) {
+      if (is_out_of_budget()) co_return matched.error();
       failure = matched.error();
     } else if (!matched->as_bool()) {
       co_return false;

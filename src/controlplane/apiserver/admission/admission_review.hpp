@@ -14,16 +14,25 @@ using api::admissionv1::AdmissionResponse;
 using api::admissionv1::AdmissionReview;
 using registry::ReinvocationState;
 
-// The objects of a write, converted to the version that a rule matched. Null if absent.
+// The objects of a write, converted to the version that a rule matched. Null if absent. Unlike the
+// registry's documents, they have their managedFields.
 struct VersionedAttributes {
   api::ResourcePtr resource;
   api::Value object;
   api::Value old;
 
+  enum class UnknownFields : std::uint8_t { drop, refuse };
   // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
   // client input. Its identity must not change.
-  Result<void> accept_mutation(api::Value next);
+  Result<void> accept_mutation(api::Value next, UnknownFields unknown_fields);
 };
+
+// The object as a webhook gets it, and as a JSON patch expects it.
+api::Value as_sent(api::Value object);
+// Removes metadata.managedFields from `doc`, and returns it or null.
+api::Value extract_managed_fields(api::Value& doc);
+// The reverse. Does nothing if `list` is null.
+void insert_managed_fields(api::Value& doc, const api::Value& list);
 
 struct OperationName {
   api::admissionv1::Operation::Constant name;
@@ -40,6 +49,8 @@ inline Error forbidden(const registry::AdmissionRequest& request, const std::str
 // The AdmissionRequest without its objects. `matched` is the version that a rule matched.
 api::Value request_document(const api::Resource& matched,
                             const registry::AdmissionRequest& request);
+// request.namespace, which for a Namespace is its own name.
+std::string_view namespace_name_of(const registry::AdmissionRequest& request);
 // Returns the request's Namespace, or null for cluster-scoped objects.
 api::ObjectPtr namespace_of(registry::Registry& registry,
                             const registry::AdmissionRequest& request);
@@ -78,11 +89,14 @@ class RequestExpressions {
     bindings_.variables = variables;
     bindings_.cache.reset();
   }
+  // The following evaluations share a new cost budget.
+  void start_budget(std::uint64_t budget = 10 * api::cel::kExpressionBudget);
+  bool is_out_of_budget() const noexcept { return budget_ == 0; }
   // Errors name the expression. Suspends to call an authorization webhook, after much work, and
   // while an expensive expression runs on a worker thread.
   Task<Result<api::Value>> evaluate(const api::cel::Program* program);
   // Returns true if all conditions hold. An evaluation error is returned unless another condition
-  // is false.
+  // is false. They have a budget of their own, so call start_budget() afterwards.
   Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
   // Runs `step` within a LoopAllowance, or else again on a worker thread.
   Task<void> run(std::function<void()> step);
@@ -111,7 +125,7 @@ class RequestExpressions {
   api::Value request_;
   api::ObjectPtr namespace_;
   api::cel::Bindings bindings_;
-  std::uint64_t budget_ = 10 * api::cel::kExpressionBudget;
+  std::uint64_t budget_ = 0;
 };
 
 }  // namespace skiff::apiserver

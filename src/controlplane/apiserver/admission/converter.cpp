@@ -2,9 +2,11 @@
 
 #include <fmt/format.h>
 
+#include "skiff/api/apply_checks.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/conversion.hpp"
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/controlplane/registry/versions.hpp"
 
@@ -91,6 +93,32 @@ Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid
   return out;
 }
 
+// Returns null for "".
+Result<Value> parse_managed_fields(std::string_view json) {
+  return json.empty() ? Result<Value>(Value()) : api::parse_stored_json(json);
+}
+
+// Those of request.object.
+Result<Value> managed_fields_of(const AdmissionRequest& request) {
+  if (!request.managed_fields) return Value();
+  if (*request.managed_fields) return parse_managed_fields(**request.managed_fields);
+  return parse_managed_fields(request.before ? request.before->managed_fields() : "");
+}
+
+// Accepts the managedFields of a mutated object. An invalid list is ignored with a warning.
+Result<void> accept_managed_fields(const AdmissionRequest& request, const Value& list) {
+  SKIFF_TRY(const Value before, managed_fields_of(request));
+  if (!request.managed_fields || list == before) return {};
+  if (Result<std::string> json = api::canonical_managed_fields(list)) {
+    *request.managed_fields = std::move(*json);
+  } else {
+    request.context->warn(
+        ".metadata.managedFields was invalid after mutating admission, and has been restored: " +
+        json.error().message);
+  }
+  return {};
+}
+
 }  // namespace
 
 Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePtr to,
@@ -144,11 +172,18 @@ Task<Result<VersionedAttributes>> Converter::versioned_attributes(api::ResourceP
   if (request->old) out.old = *request->old;
   SKIFF_CO_CHECK(co_await convert(request->resource, resource, &out.object));
   SKIFF_CO_CHECK(co_await convert(request->resource, resource, &out.old));
+  SKIFF_CO_TRY(Value managed_fields, managed_fields_of(*request));
+  insert_managed_fields(out.object, managed_fields);
+  if (request->before) {
+    SKIFF_CO_TRY(managed_fields, parse_managed_fields(request->before->managed_fields()));
+    insert_managed_fields(out.old, managed_fields);
+  }
   co_return out;
 }
 
 Task<Result<void>> Converter::convert_back(VersionedAttributes versioned,
                                            const AdmissionRequest* request) {
+  SKIFF_CO_CHECK(accept_managed_fields(*request, extract_managed_fields(versioned.object)));
   // The target's resource keeps the stored version of its kind alive.
   SKIFF_CO_CHECK(co_await convert(versioned.resource.get(), request->resource, &versioned.object));
   // In any other version, the registry does this when it converts the object for the store.

@@ -3,7 +3,9 @@
 #include <ranges>
 
 #include "admission/admission_review.hpp"
+#include "common/status.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/api/apply_checks.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/patch.hpp"
@@ -23,6 +25,9 @@ using api::cel::Program;
 using registry::AdmissionRequest;
 
 constexpr std::string_view kPolicyKeyPrefix = kAdmissionKeyPrefix;
+constexpr const char* kBindingError = "failed to configure binding: ";
+// The result of a mutation is not an object of its kind. This fails whatever the failurePolicy is.
+constexpr ErrorReason kInvalidMutation{"InvalidMutation"};
 
 std::string_view resource_in(std::string_view key) {
   key.remove_prefix(kPolicyKeyPrefix.size());
@@ -65,8 +70,9 @@ Result<Value> patched_unless_test_fails(const Value& object, const Value& patch)
 }
 
 Result<Value> mutated(const VersionedAttributes& versioned, Value change, bool json_patch) {
-  if (json_patch) return patched_unless_test_fails(versioned.object, change);
+  if (json_patch) return patched_unless_test_fails(as_sent(versioned.object), change);
   Value next = versioned.object;
+  const Value managed_fields = extract_managed_fields(next);
   if (!change.is_object())
     return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
   api::edit<metav1::PartialObjectMetadata>(change)
@@ -78,10 +84,16 @@ Result<Value> mutated(const VersionedAttributes& versioned, Value change, bool j
   for (const api::Subresource& sub : versioned.resource->subresources) {
     if (sub.type && sub.kind == write.kind) write.type = sub.type;
   }
+  if (const auto atomic = api::atomic_fields(*write.type, change); !atomic.empty()) {
+    return Error{Code::invalid,
+                 "invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: " +
+                     join(atomic, ", ")};
+  }
   write.api_version = metav1::PartialObjectMetadata(next).api_version();
   write.manager = "policy";
   write.now = "1970-01-01T00:00:00Z";  // managedFields was computed before admission
   SKIFF_TRY(api::Applied applied, api::apply_configuration(write, &next, "", change, true));
+  insert_managed_fields(applied.document, managed_fields);
   return std::move(applied.document);
 }
 
@@ -92,7 +104,12 @@ Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change,
   LoopAllowance::charge(
       amplifies ? SIZE_MAX : kWorkPerByte * (versioned.object.footprint() + change.footprint()));
   SKIFF_TRY(Value next, mutated(versioned, change, json_patch));
-  return versioned.accept_mutation(std::move(next));
+  using enum VersionedAttributes::UnknownFields;
+  const Result<void> accepted =
+      versioned.accept_mutation(std::move(next), json_patch ? refuse : drop);
+  if (accepted) return {};
+  return Error{Code::internal, "Internal error occurred: " + accepted.error().message, nullptr,
+               kInvalidMutation};
 }
 
 }  // namespace
@@ -197,6 +214,16 @@ bool Policies::may_match(registry::Operation operation, const registry::Target& 
   });
 }
 
+Result<api::ResourcePtr> Policies::parameter_resource(const Policy& policy) const {
+  if (policy.param_kind.empty()) return api::ResourcePtr();
+  SKIFF_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_api_version));
+  api::ResourcePtr resource =
+      registry_.catalog().find_kind(gv.group, gv.version, policy.param_kind);
+  if (resource) return resource;
+  return Error{Code::internal, "failed to find resource referenced by paramKind: '" +
+                                   policy.param_api_version + ", Kind=" + policy.param_kind + "'"};
+}
+
 // Returns the binding's parameter objects, or a single null if there is no paramKind or paramRef.
 Task<Result<std::vector<api::ObjectPtr>>> Policies::parameters(
     const BoundPolicy* bound, const AdmissionRequest* request) const {
@@ -207,24 +234,16 @@ Task<Result<std::vector<api::ObjectPtr>>> Policies::parameters(
     out.push_back(nullptr);
     co_return out;
   }
-  SKIFF_CO_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_api_version));
-  const api::ResourcePtr resource =
-      registry_.catalog().find_kind(gv.group, gv.version, policy.param_kind);
-  if (!resource) {
-    co_return Error{Code::internal,
-                    "failed to configure policy: failed to find resource referenced by "
-                    "paramKind: '" +
-                        policy.param_api_version + ", Kind=" + policy.param_kind + "'"};
-  }
+  SKIFF_CO_TRY(const api::ResourcePtr resource, parameter_resource(policy));
   const admissionregistrationv1::ParamRef ref(binding.param_ref);
   std::string ns = ref.namespace_();
-  if (ns.empty() && resource->namespaced) ns = request->target->ns;
+  if (ns.empty() && resource->namespaced) ns = namespace_name_of(*request);
   if (ns.empty() == resource->namespaced) {
     const std::string reason =
         ns.empty() ? "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                      "resources"
                    : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
-    co_return Error{Code::internal, "failed to configure binding: " + reason};
+    co_return Error{Code::internal, reason};
   }
   registry::ListOptions options;
   if (!ref.name().empty()) {
@@ -244,44 +263,68 @@ Task<Result<std::vector<api::ObjectPtr>>> Policies::parameters(
   if (out.empty() && ref.parameter_not_found_action() !=
                          admissionregistrationv1::ParameterNotFoundActionType::kAllow) {
     co_return Error{Code::internal,
-                    "failed to configure binding: no params found for policy binding with `Deny` "
-                    "parameterNotFoundAction"};
+                    "no params found for policy binding with `Deny` parameterNotFoundAction"};
   }
   co_return out;
 }
 
 std::string Policies::BoundPolicy::description() const {
   return (policy->mutating ? "policy '" : "ValidatingAdmissionPolicy '") + policy->name +
-         "' with binding '" + binding->name + "'";
+         (binding ? "' with binding '" + binding->name + "'" : "'");
 }
 
 Error Policies::BoundPolicy::denial(const AdmissionRequest& request, Code code,
                                     const std::string& reason) const {
-  return rejection(request, code, description() + " denied request: " + reason);
+  Error error = rejection(request, code, description() + " denied request: " + reason);
+  if (!policy->mutating) return error;
+  // Upstream's status for a mutating policy is 403, whatever the reason is.
+  error.message = error.details->causes.front().message;
+  return with_status(std::move(error), http_status(Code::forbidden), status_reason(code));
 }
 
-Task<Result<std::vector<Policies::BoundPolicy>>> Policies::matching_policies(
-    const AdmissionRequest* request, bool mutating) {
+// Like matching_policies(), but without parameters, and also with errors that are to be ignored.
+std::vector<Policies::BoundPolicy> Policies::matching_bindings(const AdmissionRequest& request,
+                                                               bool mutating) {
   refresh();
-  std::vector<BoundPolicy> matching;  // the policies may change while parameters are converted
+  std::vector<BoundPolicy> out;
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
-    const Result<api::ResourcePtr> matched = policy->matched_resource(registry_, *request);
+    Result<api::ResourcePtr> matched = policy->matched_resource(registry_, request);
     if (matched && !*matched) continue;
+    if (const auto kind = parameter_resource(*policy); !kind) matched = kind.error();
     for (const auto& [binding_key, binding] : bindings_) {
       if (binding->mutating != mutating || binding->policy != policy->name) continue;
-      const auto bound = matched ? binding->matched_resource(registry_, *request) : matched;
-      if (!bound && policy->fails_closed) co_return bound.error();
-      if (bound && *bound) matching.push_back({policy, binding, *matched});
+      if (!matched) {
+        out.push_back(
+            {policy, {}, {}, {}, "failed to configure policy: " + matched.error().message});
+        break;
+      }
+      const auto bound = binding->matched_resource(registry_, request);
+      if (!bound) {
+        out.push_back({policy, binding, {}, {}, kBindingError + bound.error().message});
+      } else if (*bound) {
+        out.push_back({policy, binding, *matched});
+      }
     }
   }
+  return out;
+}
+
+Task<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
+    const AdmissionRequest* request, bool mutating) {
+  // A copy, because the policies may change while parameters are converted.
+  std::vector<BoundPolicy> matching = matching_bindings(*request, mutating);
   std::vector<BoundPolicy> out;
-  for (const BoundPolicy& bound : matching) {
-    const auto params = co_await parameters(&bound, request);
-    if (!params && bound.policy->fails_closed)
-      co_return bound.denial(*request, Code::invalid, params.error().message);
-    if (!params) continue;
-    for (const api::ObjectPtr& p : *params) out.emplace_back(bound).params = p;
+  for (BoundPolicy& bound : matching) {
+    if (bound.configuration_error.empty()) {
+      const auto params = co_await parameters(&bound, request);
+      if (params) {
+        for (const api::ObjectPtr& p : *params) out.emplace_back(bound).params = p;
+        continue;
+      }
+      bound.configuration_error = kBindingError + params.error().message;
+    }
+    if (bound.policy->fails_closed) out.push_back(std::move(bound));
   }
   co_return out;
 }
@@ -296,6 +339,7 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
   if (!matches) co_return false;
   for (const Mutation& m : policy.mutations) {
     expressions->set_variables(policy.variables);  // the mutation before has changed the object
+    expressions->start_budget();
     const Result<Value> change = co_await expressions->evaluate(&m.program);
     Result<void> done;
     if (change) {
@@ -303,15 +347,21 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
     } else {
       done = change.error();
     }
-    if (!done && policy.fails_closed) co_return done.error();
+    if (!done && (policy.fails_closed || done.error().reason == kInvalidMutation))
+      co_return done.error();
   }
   co_return true;
 }
 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, co_await matching_policies(request, true));
+  const std::vector<BoundPolicy> matching = co_await matching_policies(request, true);
+  for (const BoundPolicy& bound : matching) {
+    if (!bound.configuration_error.empty())
+      co_return bound.denial(*request, Code::forbidden, bound.configuration_error);
+  }
   AdmissionPacer pacer(registry_.pacer());
+  bool any_applied = false;
   for (const BoundPolicy& bound : matching) {
     const std::string id = bound.description() + (bound.params ? bound.params->uid() : "");
     if (!rounds->should_run(id)) continue;
@@ -322,15 +372,19 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
     RequestExpressions expressions(registry_, authorizer_, versioned, *request, pacer);
     const Result<bool> applied = co_await apply_mutations(&bound, &versioned, &expressions);
     SKIFF_CO_CHECK(expressions.status());
+    if (!applied && applied.error().reason == kInvalidMutation) co_return applied.error();
     if (!applied && bound.policy->fails_closed)
       co_return bound.denial(*request, Code::invalid, applied.error().message);
     if (!applied || !*applied) continue;
+    any_applied = true;
     if (versioned.object != before) {
       SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(versioned), request));
       rounds->record_change();
     }
     if (bound.policy->reinvoke_if_needed) rounds->request_reinvocation(id);
   }
+  // As upstream, a policy that allows reinvocation runs again even if nothing else has changed.
+  if (any_applied && rounds->round() == 0) rounds->record_change();
   co_return Result<void>();
 }
 
@@ -338,17 +392,21 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
 struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
   Result<void> result;  // the first denial
-  Value failures;       // of bindings with the action Audit
+  Value failures;       // as upstream, only the first of a binding with the action Audit
   std::map<std::string, std::vector<std::string>> annotations;
+
+  void deny(const BoundPolicy& bound, Code code, const std::string& reason) {
+    if (result) result = bound.denial(request, code, reason);
+  }
 
   void fail(const BoundPolicy& bound, std::size_t index, Code code, const std::string& reason) {
     using admissionregistrationv1::ValidationAction;
     const api::ListView<ValidationAction> actions(bound.binding->actions);
     for (const auto action : actions) {
-      if (action == ValidationAction::kDeny && result) result = bound.denial(request, code, reason);
+      if (action == ValidationAction::kDeny) deny(bound, code, reason);
       if (action == ValidationAction::kWarn)
         request.context->warn("Validation failed for " + bound.description() + ": " + reason);
-      if (action != ValidationAction::kAudit) continue;
+      if (action != ValidationAction::kAudit || !failures.empty()) continue;
       api::edit<api::admissionv1::ValidationFailure>(failures.push_back(Value()))
           .set_message(reason)
           .set_policy(bound.policy->name)
@@ -378,44 +436,64 @@ struct Policies::PolicyDecisions {
 Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpressions* expressions,
                                      PolicyDecisions* decisions) {
   const Policy& policy = *bound->policy;
-  const auto on_error = [&](std::size_t index, const Error& error) {
-    if (policy.fails_closed) decisions->fail(*bound, index, Code::invalid, error.message);
+  // These errors replace all other results of the policy.
+  const auto give_up = [&](const Error& error) {
+    if (policy.fails_closed) decisions->fail(*bound, 0, Code::invalid, error.message);
   };
   expressions->set("params", bound->params ? &bound->params->root() : nullptr);
   expressions->set_variables(policy.variables);
   const auto matches = co_await expressions->all_match(&policy.conditions);
-  if (!matches) on_error(0, matches.error());
-  if (!matches || !*matches) co_return;
+  if (!matches) co_return give_up(matches.error());
+  if (!*matches) co_return;
+  expressions->set_variables(policy.variables);  // the conditions had no namespaceObject
+  expressions->start_budget();
+  std::vector<std::pair<std::size_t, Error>> failures;  // by the index of the validation
   for (std::size_t i = 0; i < policy.validations.size(); ++i) {
     const Validation& v = policy.validations[i];
     const auto valid = co_await expressions->evaluate(&v.program);
-    if (!valid) on_error(i, valid.error());
+    if (!valid && expressions->is_out_of_budget()) co_return give_up(valid.error());
+    if (!valid && policy.fails_closed) failures.push_back({i, invalid(valid.error().message)});
     if (!valid || valid->as_bool()) continue;
     std::string reason;
     if (v.message_program) {
       const auto message = co_await expressions->evaluate(&*v.message_program);
+      if (!message && expressions->is_out_of_budget())
+        co_return give_up(annotate(message.error(), "failed messageExpression"));
       reason = api::cel::as_message(message);
     }
     if (reason.empty()) reason = trim(v.message);
     if (reason.empty()) reason = "failed expression: " + std::string(trim(v.program.text()));
-    decisions->fail(*bound, i, code_of_reason(v.reason, Code::invalid), reason);
+    failures.push_back({i, Error{code_of_reason(v.reason, Code::invalid), std::move(reason)}});
   }
+  expressions->start_budget();
+  std::vector<Result<Value>> values;
   for (const api::cel::Variable& annotation : policy.audit_annotations) {
-    const auto value = co_await expressions->evaluate(&annotation.program);
-    if (value) {
-      decisions->annotate(policy.name + "/" + annotation.name, value->as_string());
-    } else if (policy.fails_closed && decisions->result) {
-      decisions->result = bound->denial(decisions->request, Code::invalid, value.error().message);
+    Result<Value> value = co_await expressions->evaluate(&annotation.program);
+    if (!value && expressions->is_out_of_budget()) co_return give_up(value.error());
+    values.push_back(std::move(value));
+  }
+  for (const auto& [index, error] : failures)
+    decisions->fail(*bound, index, error.code, error.message);
+  for (std::size_t i = 0; i < values.size(); ++i) {
+    if (values[i]) {
+      decisions->annotate(policy.name + "/" + policy.audit_annotations[i].name,
+                          values[i]->as_string());
+    } else if (policy.fails_closed) {
+      decisions->deny(*bound, Code::invalid, values[i].error().message);
     }
   }
 }
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, co_await matching_policies(request, false));
+  const std::vector<BoundPolicy> matching = co_await matching_policies(request, false);
   PolicyDecisions decisions{*request};
   VersionedAttributes versioned;
   AdmissionPacer pacer(registry_.pacer());
   for (const BoundPolicy& bound : matching) {
+    if (!bound.configuration_error.empty()) {
+      decisions.deny(bound, Code::invalid, bound.configuration_error);
+      continue;
+    }
     if (versioned.resource.get() != bound.resource.get()) {
       co_await pacer.account_copies(request);
       SKIFF_CO_TRY(versioned, co_await converter_.versioned_attributes(bound.resource, request));

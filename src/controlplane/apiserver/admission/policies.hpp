@@ -64,6 +64,9 @@ class Policies {
     std::shared_ptr<const Binding> binding;
     api::ResourcePtr resource;
     api::ObjectPtr params;
+    // If set, it cannot be evaluated, and fails closed. `binding` is null if the policy is at
+    // fault.
+    std::string configuration_error;
 
     std::string description() const;  // for error messages
     Error denial(const registry::AdmissionRequest& request, Code code,
@@ -74,8 +77,12 @@ class Policies {
   void refresh();
   void apply(const store::Item& item, bool erased);
   static Policy compile(const api::Value& doc, bool mutating);
-  Task<Result<std::vector<BoundPolicy>>> matching_policies(
-      const registry::AdmissionRequest* request, bool mutating);
+  std::vector<BoundPolicy> matching_bindings(const registry::AdmissionRequest& request,
+                                             bool mutating);
+  Task<std::vector<BoundPolicy>> matching_policies(const registry::AdmissionRequest* request,
+                                                   bool mutating);
+  // Null if the policy has no paramKind.
+  Result<api::ResourcePtr> parameter_resource(const Policy& policy) const;
   Task<Result<std::vector<api::ObjectPtr>>> parameters(
       const BoundPolicy* bound, const registry::AdmissionRequest* request) const;
   // Returns false if the policy's match conditions are not met.

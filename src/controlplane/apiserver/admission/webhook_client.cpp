@@ -23,7 +23,7 @@ constexpr std::int64_t kDefaultWebhookPort = 443;
 
 Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig config,
                                                          Duration timeout) const {
-  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
+  const auto seconds = std::chrono::ceil<std::chrono::seconds>(timeout).count();
   const std::string query = fmt::format("?timeout={}s", seconds);
   if (const auto& url = config.url(); !url.empty()) {
     const WebhookUrl parts = WebhookUrl::split(url);

@@ -5,7 +5,6 @@
 #include "common/status.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
@@ -56,12 +55,6 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   return out;
 }
 
-Code code_of(metav1::Status status) {
-  const Code general = code_of_status(status.code(), Code::bad_request);
-  const Code named = code_of_reason(status.reason(), general);
-  return http_status(named) == status.code() ? named : general;
-}
-
 // For an Invalid error, kubectl prints the details instead of the message.
 std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   if (!reported.json().is_object()) return nullptr;
@@ -69,6 +62,8 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   out->group = reported.group();
   out->kind = reported.kind();
   out->name = reported.name();
+  out->uid = reported.uid();
+  out->retry_after_seconds = reported.retry_after_seconds();
   for (const auto cause : reported.causes()) {
     out->causes.push_back({cause.reason(), cause.message(), cause.field()});
   }
@@ -86,7 +81,9 @@ Error webhook_denial(const Webhook& hook, metav1::Status status) {
   } else {
     text += " without explanation";
   }
-  return {code_of(status), std::move(text), details_of(status.details())};
+  const int code = status.code() >= 400 && status.code() <= 999 ? status.code() : 400;
+  return with_status({Code::bad_request, std::move(text), details_of(status.details())}, code,
+                     reason);
 }
 
 Error webhook_failure(const Webhook& hook, const std::string& reason) {
@@ -113,29 +110,29 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
         "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " + version +
         ", Kind=" + kind);
   }
-  if (response.patch().empty()) return response.json();
-  if (!mutating) return invalid_response("validating webhook may not return response.patch");
-  const admissionv1::PatchType type = response.patch_type();
-  if (type.empty())
+  const bool has_patch = !response.patch().empty();
+  if (!has_patch && !response.has_patch_type()) return response.json();
+  if (!mutating) {
+    return invalid_response(fmt::format("validating webhook may not return response.{}",
+                                        has_patch ? "patch" : "patchType"));
+  }
+  if (!has_patch)
+    return invalid_response("webhook returned response.patchType but not response.patch");
+  if (response.patch_type().empty())
     return invalid_response("webhook returned response.patch but not response.patchType");
-  if (type != admissionv1::PatchType::kJSONPatch)
-    return invalid_response("unsupported patch type \"" + type.str() + '"');
   return response.json();
 }
 
 // Returns null if the response has no patch.
-Result<Value> patch_in(AdmissionResponse response) {
+Result<Value> patch_in(AdmissionResponse response, const Webhook& hook) {
   if (response.patch().empty()) return Value();
   SKIFF_TRY(const std::string text, base64_decode(response.patch()));
   SKIFF_TRY(Value patch, api::parse_stored_json(text));
   if (!patch.is_array() && !patch.is_null()) return bad_request("the patch is not a list");
+  const admissionv1::PatchType type = response.patch_type();
+  if (!patch.empty() && hook.review_version == "v1" && type != admissionv1::PatchType::kJSONPatch)
+    return bad_request("unsupported patch type \"" + type.str() + '"');
   return patch;
-}
-
-// The object as a webhook gets it, and as its patch expects it.
-Value as_sent(Value object) {
-  api::add_null_fields(object);
-  return object;
 }
 
 Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
@@ -211,9 +208,8 @@ struct Webhooks::WebhookCall {
   const AdmissionRequest* request = nullptr;
   bool mutating = false;
   int round = 0;
-  std::size_t index = 0;  // among all mutating or all validating webhooks
+  std::size_t index = 0;  // among all mutating webhooks, or the validating ones that match
 
-  bool called = false;
   VersionedAttributes versioned;
   Value response;  // null where a failure was ignored
   bool changed = false;
@@ -222,6 +218,11 @@ struct Webhooks::WebhookCall {
     request->context->annotate(
         fmt::format("{}.webhook.admission.k8s.io/round_{}_index_{}", what, round, index),
         std::move(value));
+  }
+  void ignore_failure(const Error& error) const {
+    log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
+              {{"webhook", hook->name}, {"error", error}});
+    annotate(mutating ? "failed-open.mutation" : "failed-open.validating", hook->name);
   }
   Value audit_annotation() const {
     Value out;
@@ -232,46 +233,50 @@ struct Webhooks::WebhookCall {
   }
 };
 
-Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
+// Sets call->versioned if the webhook is to be called.
+Task<Result<bool>> Webhooks::matches(WebhookCall* call) {
   const Webhook& hook = *call->hook;
   const AdmissionRequest& request = *call->request;
   SKIFF_CO_TRY(const api::ResourcePtr resource, hook.matched_resource(registry_, request));
-  if (!resource) co_return Result<void>();
+  if (!resource) co_return false;
   if (client_.isolated()) {
     request.context->warn("this copy has skipped the admission webhook \"" + hook.name + "\"");
-    co_return Result<void>();
+    co_return false;
   }
   AdmissionPacer pacer(registry_.pacer());
   co_await pacer.account_copies(&request);
   SKIFF_CO_TRY(call->versioned, co_await converter_.versioned_attributes(resource, &request));
-  if (!hook.conditions.empty()) {
-    RequestExpressions expressions(registry_, authorizer_, call->versioned, request, pacer);
-    const auto matches = co_await expressions.all_match(&hook.conditions);
-    SKIFF_CO_CHECK(expressions.status());
-    if (!matches && hook.fails_closed)
-      co_return rejection(request, Code::forbidden, matches.error().message);
-    if (!matches || !*matches) co_return Result<void>();
-  }
+  if (hook.conditions.empty()) co_return true;
+  RequestExpressions expressions(registry_, authorizer_, call->versioned, request, pacer);
+  const auto matched = co_await expressions.all_match(&hook.conditions);
+  SKIFF_CO_CHECK(expressions.status());
+  if (!matched && hook.fails_closed) co_return forbidden(request, matched.error().message);
+  co_return matched ? *matched : false;
+}
+
+Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
+  const Webhook& hook = *call->hook;
+  const AdmissionRequest& request = *call->request;
   if (request.dry_run() && !hook.supports_dry_run) {
     co_return bad_request("admission webhook \"" + hook.name + "\" does not support dry run");
   }
-  call->called = true;
+  const TimePoint deadline = request.context->deadline;
+  const Duration timeout = std::min(hook.timeout, deadline - env_.clock->now());
+  if (timeout <= Duration::zero()) co_return request_timed_out();
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, call->versioned, request, uid);
   Duration* const waited = request.context->waited;
   const TimePoint origin = env_.clock->now() - (waited ? *waited : Duration());
-  Result<Value> response =
-      co_await client_.call(hook.client_config, std::move(review), hook.timeout);
+  Result<Value> response = co_await client_.call(hook.client_config, std::move(review), timeout);
   if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
+  if (!response && env_.clock->now() >= deadline) co_return request_timed_out();
   if (response) {
     response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
     if (!response) client_.failures().record(hook.client_config, response.error());
   }
   if (!response) {
     if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
-    log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
-              {{"webhook", hook.name}, {"error", response.error()}});
-    call->annotate(call->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
+    call->ignore_failure(response.error());
     co_return Result<void>();
   }
   call->response = std::move(*response);
@@ -285,16 +290,21 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
 }
 
 Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* call) {
-  const Result<Value> decoded = patch_in(AdmissionResponse(call->response));
+  const Result<Value> decoded = patch_in(AdmissionResponse(call->response), *call->hook);
   // This counts as a failed call. The later errors fail the write whatever the failurePolicy is.
-  if (!decoded) co_return call->hook->fails_closed ? decoded.error() : Result<void>();
+  if (!decoded) {
+    if (call->hook->fails_closed) co_return decoded.error();
+    call->ignore_failure(decoded.error());
+    co_return Result<void>();
+  }
   const Value& patch = *decoded;
   if (patch.empty()) co_return Result<void>();
   if (!call->request->object) co_return bad_request("this operation has no object to patch");
   const Value before = call->versioned.object;
   Value next = as_sent(before);
   SKIFF_CO_CHECK(api::json_patch(next, patch));
-  SKIFF_CO_CHECK(call->versioned.accept_mutation(std::move(next)));
+  SKIFF_CO_CHECK(
+      call->versioned.accept_mutation(std::move(next), VersionedAttributes::UnknownFields::drop));
   Value annotation = call->audit_annotation();
   api::edit<admissionv1::WebhookAuditAnnotation>(annotation)
       .set_patch(patch)
@@ -312,6 +322,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     const std::string id = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
     if (!rounds->should_run(id)) continue;
     WebhookCall call{hooks[i], request, true, rounds->round(), i};
+    SKIFF_CO_TRY(const bool matched, co_await matches(&call));
+    if (!matched) continue;
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
@@ -321,12 +333,10 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
       }
     }
     if (call.changed) rounds->record_change();
-    if (call.called) {
-      Value annotation = call.audit_annotation();
-      api::edit<admissionv1::WebhookAuditAnnotation>(annotation).set_mutated(call.changed);
-      call.annotate("mutation", api::to_json(annotation));
-      if (call.hook->reinvoke_if_needed) rounds->request_reinvocation(id);
-    }
+    Value annotation = call.audit_annotation();
+    api::edit<admissionv1::WebhookAuditAnnotation>(annotation).set_mutated(call.changed);
+    call.annotate("mutation", api::to_json(annotation));
+    if (call.hook->reinvoke_if_needed) rounds->request_reinvocation(id);
     SKIFF_CO_CHECK(result);
   }
   co_return Result<void>();
@@ -338,8 +348,12 @@ Task<void> Webhooks::call_into(WebhookCall* call, Result<void>* result) {
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
   std::vector<WebhookCall> calls;
-  for (const WebhookPtr& hook : with_key_prefix(kValidating))
-    calls.push_back({hook, request, false, 0, calls.size()});
+  const std::vector<WebhookPtr> hooks = with_key_prefix(kValidating);
+  for (const WebhookPtr& hook : hooks) {  // none is called if matching fails for one
+    WebhookCall call{hook, request, false, 0, calls.size()};
+    SKIFF_CO_TRY(const bool matched, co_await matches(&call));
+    if (matched) calls.push_back(std::move(call));
+  }
   std::vector<Result<void>> results(calls.size());
   TaskGroup group(env_.executor);
   for (WebhookCall& call : calls)

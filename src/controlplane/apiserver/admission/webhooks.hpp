@@ -51,6 +51,7 @@ class Webhooks {
   void apply(const store::Item& item, bool erased);
   // In the order of their configurations' names.
   std::vector<WebhookPtr> with_key_prefix(std::string_view prefix);
+  Task<Result<bool>> matches(WebhookCall* call);
   Task<Result<void>> call_webhook(WebhookCall* call);
   Task<void> call_into(WebhookCall* call, Result<void>* result);
   Task<Result<void>> apply_response_patch(WebhookCall* call);

@@ -2,6 +2,7 @@
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -9,13 +10,26 @@ namespace {
 // The cause in which the registry returns the replacement for an expired continue token.
 constexpr std::string_view kContinueCause = "Continue";
 
+// The cause that holds the arguments of with_status(): the reason as its message, and the status as
+// its field. It is the last one.
+constexpr std::string_view kStatusCause = "Status";
+
+std::pair<int, std::string_view> status_of(const Error& error) {
+  if (error.details && !error.details->causes.empty()) {
+    const Cause& last = error.details->causes.back();
+    const auto status = parse_integer<int>(last.field);
+    if (last.reason == kStatusCause && status) return {*status, last.message};
+  }
+  return {http_status(error.code), status_reason(error.code)};
+}
+
 api::Document<api::metav1::StatusDetails> details_of(const ErrorDetails& d) {
   using api::omit_empty;
   api::Document<api::metav1::StatusDetails> details;
   const auto out = details.edit().set_name(omit_empty(d.name)).set_group(omit_empty(d.group));
   out.set_kind(omit_empty(d.kind)).set_uid(omit_empty(d.uid));
   for (const Cause& c : d.causes) {
-    if (c.reason == kContinueCause) continue;
+    if (c.reason == kContinueCause || c.reason == kStatusCause) continue;
     out.causes()
         .add()
         .set_reason(omit_empty(c.reason))
@@ -28,6 +42,15 @@ api::Document<api::metav1::StatusDetails> details_of(const ErrorDetails& d) {
 
 }  // namespace
 
+Error with_status(Error error, int status, std::string_view reason) {
+  ErrorDetails details = error.details ? *error.details : ErrorDetails();
+  details.causes.push_back(
+      {std::string(kStatusCause), std::string(reason), fmt::to_string(status)});
+  error.code = code_of_reason(reason, code_of_status(status, Code::bad_request));
+  error.details = std::make_shared<const ErrorDetails>(std::move(details));
+  return error;
+}
+
 std::string status_json(const Error& error) {
   api::Value doc;
   const auto status = api::edit<api::metav1::Status>(doc).set_kind("Status").set_api_version("v1");
@@ -37,17 +60,19 @@ std::string status_json(const Error& error) {
       if (c.reason == kContinueCause) metadata.set_continue(c.message);
     }
   }
-  status.set_status("Failure").set_message(error.message).set_reason(status_reason(error.code));
+  const auto [code, reason] = status_of(error);
+  status.set_status("Failure").set_message(error.message);
+  if (!reason.empty()) status.set_reason(reason);
   if (error.details) {
     auto details = details_of(*error.details);
     if (!details.json().empty()) status.set_details(std::move(details));
   }
-  status.set_code(http_status(error.code));
+  status.set_code(code);
   return api::to_json(doc);
 }
 
 http::Response status_response(const Error& error) {
-  http::Response response = http::Response::make(http_status(error.code), "application/json",
+  http::Response response = http::Response::make(status_of(error).first, "application/json",
                                                  {http::Buffer(status_json(error) + "\n")});
   if (error.details && error.details->retry_after_seconds > 0) {
     response.headers.add("Retry-After", fmt::to_string(error.details->retry_after_seconds));
@@ -56,6 +81,11 @@ http::Response status_response(const Error& error) {
     response.headers.add("WWW-Authenticate", "Bearer realm=\"kubernetes\"");
   }
   return response;
+}
+
+Error request_timed_out() {
+  return {Code::timeout,
+          "Timeout: the server was unable to return a response in the time allotted"};
 }
 
 Error method_not_allowed() {

@@ -165,10 +165,17 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
 Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
   registry::WriteContext w;
   w.user = c.user;
+  w.in_process = false;
   w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
   if (c.audit) w.audit = &c.audit->annotations();
   w.waited = &c.waited;
+  constexpr Duration kMaxWriteTime = 34s;  // as upstream, but not for a whole collection
+  w.deadline = c.deadline;
+  if (c.info.verb != "deletecollection")
+    w.deadline = std::min(c.deadline, c.received + kMaxWriteTime);
+  w.given_manager = c.request.query.get("fieldManager");
+  w.given_validation = c.request.query.get("fieldValidation");
   SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
   SKIFF_TRY(w.dry_run, parse_dry_run(c.request.query, options_kind));
   SKIFF_TRY(w.field_validation,

@@ -27,13 +27,21 @@ Result<http::Response> component_statuses(Context& c, store::Revision revision, 
   return computed_response(c, listing, now);
 }
 
-// Only the syntax of ?timeout= is checked; responses normally take less time.
-Result<void> check_timeout(const http::Request& request) {
-  const std::string* text = request.query.find("timeout");
+// Sets c.deadline. It limits only the calls of webhooks, because all else takes little time.
+Result<void> read_timeout(Context& c) {
+  constexpr Duration kMaxTimeout = 1h;
+  const std::string* text = c.request.query.find("timeout");
   if (text == nullptr || text->empty()) return {};
   const auto parsed = api::parse_go_duration(*text);
-  if (parsed) return {};
-  return bad_request("invalid timeout specified in the request URL - " + parsed.error().message);
+  if (!parsed)
+    return bad_request("invalid timeout specified in the request URL - " + parsed.error().message);
+  if (*parsed > Duration::zero()) c.deadline = c.received + std::min(*parsed, kMaxTimeout);
+  return {};
+}
+
+// A conversion is shared by reads and writes, and does not know its request.
+bool may_call_conversion_webhook(const Context& c) {
+  return c.resource && c.resource->custom && c.resource->custom->conversion;
 }
 
 // Adds a warning if the API version is deprecated.
@@ -79,7 +87,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
     warn_about_deprecation(c);
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }
-  const Result<void> timeout = check_timeout(c.request);
+  const Result<void> timeout = read_timeout(c);
   if (!timeout) return reject(std::move(context), exchange, timeout.error());
   return serve(std::move(context), exchange);
 }
@@ -98,7 +106,10 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
     co_return co_await reject(std::move(context), exchange, seat.error());
   }
   Result<http::Response> result = Error{};
-  if (c.info.is_resource) {
+  if (c.deadline != TimePoint::max() && may_call_conversion_webhook(c)) {
+    auto outcome = co_await race_for(serve_resource(&c), env_.clock->sleep_until(c.deadline));
+    result = outcome ? std::move(*outcome) : request_timed_out();
+  } else if (c.info.is_resource) {
     result = co_await serve_resource(&c);
   } else {
     result = co_await handlers_.non_resource.serve(&c);
