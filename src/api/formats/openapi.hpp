@@ -7,8 +7,8 @@
 namespace skiff::api {
 
 // Returns true if `text` has the OpenAPI format. Unknown formats accept everything.
-bool has_openapi_format(std::string_view format, const std::string& text);
-// Whether has_openapi_format() checks the format, or it is one that only annotates a value.
+bool has_openapi_format(std::string_view format, std::string_view text);
+// Whether it is a format of strings that has_openapi_format() checks.
 bool is_known_openapi_format(std::string_view format);
 // Matches a constant regular expression. Patterns from users need the limits of api::Regex.
 bool matches_regex(const std::string& pattern, std::string_view text);
