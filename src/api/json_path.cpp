@@ -2,309 +2,388 @@
 #include "skiff/api/json_path.hpp"
 
 #include <algorithm>
-#include <charconv>
+#include <optional>
+#include <variant>
+
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
+namespace json_path {
 
-// `@.type == "Ready"`: a path from the element, compared with a literal or with another path.
-// Without an operator, the path must match a value.
-struct JsonPath::Filter {
-  enum class Operator : std::uint8_t {
-    exists,
-    equal,
-    not_equal,
-    less,
-    greater,
-    less_equal,
-    greater_equal
-  };
-  JsonPath left;
-  Operator op = Operator::exists;
-  Value literal;
-  std::optional<JsonPath> right;
+using Steps = std::vector<JsonPath::Step>;
+using Values = std::vector<const Value*>;
 
-  static bool compare(Operator op, const Value& a, const Value& b) {
-    if (op == Operator::equal) return a == b;
-    if (op == Operator::not_equal) return !(a == b);
-    double order = 0;
-    if (a.is_number() && b.is_number()) {
-      order = a.as_double() - b.as_double();
-    } else if (a.is_string() && b.is_string()) {
-      order = a.as_string().view().compare(b.as_string());
-    } else {
-      return false;
-    }
-    switch (op) {
-      case Operator::less:
-        return order < 0;
-      case Operator::greater:
-        return order > 0;
-      case Operator::less_equal:
-        return order <= 0;
-      default:
-        return order >= 0;
-    }
-  }
-
-  bool matches(const Value& element, Budget& budget) const {
-    const std::vector<const Value*> found = left.find(element, budget);
-    if (op == Operator::exists || found.empty()) return !found.empty();
-    if (!budget.spend(found.front()->footprint())) return false;
-    if (!right) return compare(op, *found.front(), literal);
-    const std::vector<const Value*> other = right->find(element, budget);
-    return !other.empty() && compare(op, *found.front(), *other.front());
-  }
+struct Child {
+  std::string name;
+};
+struct Wildcard {};
+struct Descendants {};
+struct Slice {
+  std::optional<std::int64_t> from, to;
+  std::int64_t stride = 1;
+  bool single = false;  // `[from]`
+};
+struct Union {
+  std::vector<Steps> alternatives;
+};
+// `@.type == "Ready"`. Without an operator, `left` must match a value.
+struct Filter {
+  Steps left, right;
+  std::string op;
+};
+struct Literal {
+  Value value;
+};
+// A word without a dot. It is an error only when it is evaluated.
+struct Identifier {
+  std::string name;
 };
 
-class JsonPathParser {
- public:
-  explicit JsonPathParser(std::string_view text, int depth = 0) : text_(text), depth_(depth) {}
+}  // namespace json_path
 
-  Result<JsonPath> parse() {
-    SKIFF_CHECK(steps());
-    if (at_ != text_.size()) return syntax_error("unexpected character");
-    return std::move(path_);
+struct JsonPath::Step {
+  std::variant<json_path::Child, json_path::Wildcard, json_path::Descendants, json_path::Slice,
+               json_path::Union, json_path::Filter, json_path::Literal, json_path::Identifier>
+      what;
+};
+
+namespace json_path {
+namespace {
+
+constexpr std::size_t kNotFound = std::string_view::npos;
+
+bool starts_word(char c) {
+  return c == '_' || is_digit(c) || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
+         static_cast<unsigned char>(c) >= 0x80;
+}
+
+class Parser {
+ public:
+  // Appends the steps of `text` to `out`. `steps` counts those of all nested parsers.
+  Parser(std::string_view text, Steps& out, Budget& steps, int depth)
+      : rest_(text), out_(out), steps_(steps), depth_(depth) {}
+
+  Result<void> parse() {
+    constexpr int kMaxDepth = 8;
+    if (depth_ > kMaxDepth) return bad_request("brackets are nested too deeply");
+    while (!rest_.empty()) {
+      if (accept(" ") || accept("@") || accept("$")) continue;  // both mean the current value
+      if (!steps_.spend(1)) return bad_request("too many steps");
+      SKIFF_CHECK(step());
+    }
+    return {};
   }
 
  private:
-  using Step = JsonPath::Step;
-  using Filter = JsonPath::Filter;
-  static constexpr std::size_t kMaxSteps = 64;
-  static constexpr int kMaxDepth = 8;
-
-  Error syntax_error(std::string_view reason) const {
-    return bad_request(fmt::format("invalid JSONPath \"{}\": {} at {}", text_, reason, at_));
-  }
-  char peek(std::size_t ahead = 0) const {
-    return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';
-  }
   bool accept(std::string_view what) {
-    if (text_.substr(at_, what.size()) != what) return false;
-    at_ += what.size();
+    if (!rest_.starts_with(what)) return false;
+    rest_.remove_prefix(what.size());
     return true;
   }
-  void skip_spaces() {
-    while (peek() == ' ') ++at_;
-  }
 
-  Result<void> add(Step step) {
-    if (path_.steps_.size() == kMaxSteps) return syntax_error("too many steps");
-    path_.steps_.push_back(std::move(step));
-    return {};
-  }
-
-  // Stops at the end of the text or, in a filter, at the first token after the path.
-  Result<void> steps() {
-    while (at_ < text_.size()) {
-      if (accept("..")) {
-        SKIFF_CHECK(add({.type = Step::Type::descend}));
-        if (peek() != '[') SKIFF_CHECK(member());
-      } else if (peek() == '.') {
-        ++at_;
-        if (at_ == text_.size() && path_.steps_.empty()) return {};  // "." is the root
-        if (peek() != '[') SKIFF_CHECK(member());
-      } else if (peek() == '[') {
-        ++at_;
-        SKIFF_CHECK(brackets());
-      } else if (path_.steps_.empty() && depth_ == 0 && peek() != ' ') {
-        SKIFF_CHECK(member());  // `spec.replicas`, without the first dot
-      } else {
-        return {};
-      }
-    }
-    return {};
-  }
-
-  Result<void> member() {
-    if (accept("*")) return add({.type = Step::Type::all});
-    std::string name;
-    while (at_ < text_.size()) {
-      const char c = peek();
-      if (c == '\\' && at_ + 1 < text_.size()) {
-        name += text_[at_ + 1];
-        at_ += 2;
-        continue;
-      }
-      const bool ends = c == '.' || c == '[' || c == ']' || c == ' ' || c == ')' || c == '=' ||
-                        c == '!' || c == '<' || c == '>';
-      if (ends) break;
-      name += c;
-      ++at_;
-    }
-    if (name.empty()) return syntax_error("a name is missing");
-    Step step;
-    step.name = std::move(name);
-    return add(std::move(step));
-  }
-
-  Result<std::string> quoted() {
-    const char quote = text_[at_++];
-    std::string out;
-    while (at_ < text_.size() && peek() != quote) {
-      if (peek() == '\\' && at_ + 1 < text_.size()) ++at_;
-      out += text_[at_++];
-    }
-    if (at_ == text_.size()) return syntax_error("unterminated string");
-    ++at_;
+  std::string_view take(std::size_t length) {
+    const std::string_view out = rest_.substr(0, length);
+    rest_.remove_prefix(out.size());
     return out;
   }
 
-  std::optional<std::int64_t> number() {
-    std::int64_t value = 0;
-    const char* begin = text_.data() + at_;
-    const auto [end, error] = std::from_chars(begin, text_.data() + text_.size(), value);
-    if (error != std::errc()) return std::nullopt;
-    at_ += static_cast<std::size_t>(end - begin);
-    return value;
+  Result<void> nested(std::string_view text, Steps& out) const {
+    return Parser(text, out, steps_, depth_ + 1).parse();
   }
 
-  Result<void> brackets() {
-    skip_spaces();
-    Step step;
-    if (accept("*")) {
-      step.type = Step::Type::all;
-    } else if (accept("?(")) {
-      SKIFF_TRY(step.filter, filter());
-      step.type = Step::Type::filter;
-    } else if (peek() == '\'' || peek() == '"') {
-      SKIFF_TRY(step.name, quoted());
+  Result<void> step() {
+    const char first = rest_[0];
+    if (accept("[?(")) return filter();
+    if (accept("[")) return brackets();
+    if (accept("..")) return descendants();
+    if (first == '"' || first == '\'') return quoted();
+    if (first == '+' || first == '-' || is_digit(first)) return number();
+    if (accept(".")) {
+      child();
+    } else if (!starts_word(first)) {
+      return bad_request(fmt::format("unexpected character {:?}", first));
+    } else if (const std::string_view text = word(); text == "true" || text == "false") {
+      out_.push_back({Literal{text == "true"}});
     } else {
-      step.type = Step::Type::index;
-      step.from = number();
-      if (accept(":")) {
-        step.type = Step::Type::slice;
-        step.to = number();
-        if (accept(":")) step.stride = number().value_or(1);
-        if (step.stride < 1) return syntax_error("a step must be at least 1");
-      } else if (!step.from && peek() == ']') {
-        step.from = 0;
-      } else if (!step.from) {
-        return syntax_error("expected an index, a name in quotes, * or a filter");
-      }
+      out_.push_back({Identifier{std::string(text)}});
     }
-    skip_spaces();
-    if (!accept("]")) return syntax_error("expected ]");
-    return add(std::move(step));
-  }
-
-  Result<JsonPath> inner_path() {
-    if (!accept("@") && peek() != '.') return syntax_error("expected @");
-    JsonPathParser inner(text_, depth_ + 1);
-    inner.at_ = at_;
-    SKIFF_CHECK(inner.steps());
-    at_ = inner.at_;
-    return std::move(inner.path_);
-  }
-
-  Result<std::shared_ptr<const Filter>> filter() {
-    using Operator = Filter::Operator;
-    if (depth_ == kMaxDepth) return syntax_error("filters are nested too deeply");
-    auto out = std::make_shared<Filter>();
-    skip_spaces();
-    SKIFF_TRY(out->left, inner_path());
-    skip_spaces();
-    static constexpr std::pair<std::string_view, Operator> kOperators[] = {
-        {"==", Operator::equal},         {"!=", Operator::not_equal}, {"<=", Operator::less_equal},
-        {">=", Operator::greater_equal}, {"<", Operator::less},       {">", Operator::greater}};
-    for (const auto& [text, op] : kOperators) {
-      if (!accept(text)) continue;
-      out->op = op;
-      break;
-    }
-    if (out->op != Operator::exists) {
-      skip_spaces();
-      SKIFF_CHECK(operand(*out));
-    }
-    skip_spaces();
-    if (!accept(")")) return syntax_error("expected )");
-    return std::shared_ptr<const Filter>(std::move(out));
-  }
-
-  Result<void> operand(Filter& out) {
-    if (peek() == '@') {
-      SKIFF_TRY(out.right, inner_path());
-      return {};
-    }
-    if (peek() == '\'' || peek() == '"') {
-      SKIFF_TRY(out.literal, quoted());
-      return {};
-    }
-    const std::size_t end = std::min(text_.find_first_of(" )", at_), text_.size());
-    auto parsed = parse_json(text_.substr(at_, end - at_));  // a number, true, false or null
-    if (!parsed) return syntax_error("expected a value");
-    out.literal = std::move(*parsed);
-    at_ = end;
     return {};
   }
 
-  std::string_view text_;
-  std::size_t at_ = 0;
+  // A backslash escapes a character that would end it.
+  std::string_view word() {
+    constexpr std::string_view kEnds = " \t\r\n.,[]$@{}";
+    std::size_t length = 0;
+    while (length < rest_.size() && kEnds.find(rest_[length]) == kNotFound)
+      length += rest_[length] == '\\' ? 2U : 1U;
+    return take(length);
+  }
+
+  void child() {
+    std::string name(word());
+    if (name == "*") return out_.push_back({Wildcard{}});
+    std::erase(name, '\\');
+    out_.push_back({Child{std::move(name)}});
+  }
+
+  Result<void> descendants() {
+    if (!out_.empty() && std::holds_alternative<Descendants>(out_.back().what))
+      return bad_request("repeated recursive descent");
+    out_.push_back({Descendants{}});
+    if (!rest_.empty() && starts_word(rest_[0])) child();
+    return {};
+  }
+
+  // The position of the quote that closes the one at `open`.
+  std::size_t closing_quote(std::size_t open) const {
+    std::size_t at = rest_.find(rest_[open], open + 1);
+    while (at != kNotFound && rest_[at - 1] == '\\') at = rest_.find(rest_[open], at + 1);
+    return at;
+  }
+
+  Result<void> quoted() {
+    const std::size_t end = closing_quote(0);
+    if (end == kNotFound) return bad_request("unterminated string");
+    // The escapes are those of JSON, and \' in single quotes.
+    std::string json = "\"";
+    for (std::size_t i = 1; i < end; ++i) {
+      if (rest_[i] == '"' || (rest_[i] == '\\' && rest_[++i] != '\'')) json += '\\';
+      json += rest_[i];
+    }
+    auto text = parse_json(json + '"');
+    if (!text) return bad_request("invalid string");
+    take(end + 1);
+    out_.push_back({Literal{std::move(*text)}});
+    return {};
+  }
+
+  Result<void> number() {
+    accept("+");
+    const std::string_view text = take(rest_.find_first_not_of("0123456789.", 1));
+    const auto integer = parse_integer(text);
+    auto value = integer ? Result<Value>(Value(*integer)) : parse_json(text);
+    if (!value || !value->is_number()) return bad_request("invalid number");
+    out_.push_back({Literal{std::move(*value)}});
+    return {};
+  }
+
+  Result<void> brackets() {
+    const std::string_view inside = take(rest_.find(']'));
+    if (!accept("]")) return bad_request("expected ]");
+    if (inside.find(',') == kNotFound) return subscript(inside, out_);
+    Union parts;
+    for (const std::string_view part : split(inside, ',')) {
+      if (!steps_.spend(1)) return bad_request("too many steps");
+      SKIFF_CHECK(subscript(trim(part, " "), parts.alternatives.emplace_back()));
+    }
+    out_.push_back({std::move(parts)});
+    return {};
+  }
+
+  // A name in quotes is a path, so its dots need backslashes too.
+  Result<void> subscript(std::string_view text, Steps& out) const {
+    if (text.size() >= 2 && text[0] == '\'' && text.find('\'', 1) == text.size() - 1)
+      return nested("." + std::string(text.substr(1, text.size() - 2)), out);
+    const auto invalid = [] {
+      return bad_request("expected an index, a name in single quotes, * or a filter");
+    };
+    if (std::ranges::count(text, ':') > 2) return invalid();
+    const auto parts = split(text == "*" ? std::string_view(":") : text, ':');
+    std::optional<std::int64_t> numbers[3];
+    for (std::size_t i = 0; i < parts.size(); ++i) {
+      numbers[i] = parse_integer(parts[i]);
+      if (!numbers[i] && !parts[i].empty()) return invalid();
+    }
+    out.push_back({Slice{numbers[0], numbers[1], numbers[2].value_or(1), parts.size() == 1}});
+    return {};
+  }
+
+  Result<void> filter() {
+    std::size_t end = rest_.find_first_of("\"')");
+    if (end != kNotFound && rest_[end] != ')') end = rest_.find(')', closing_quote(end));
+    const std::string_view text = take(end);
+    if (!accept(")]")) return bad_request("expected )]");
+    constexpr std::string_view kOperators = "!<>=";
+    const std::size_t op = text.find_first_of(kOperators);
+    const std::size_t right = text.find_first_not_of(kOperators, op);
+    Filter out;
+    if (op == 0 || op == kNotFound) {
+      SKIFF_CHECK(nested(text, out.left));
+    } else {
+      if (right == kNotFound) return bad_request("expected a value");
+      out.op = text.substr(op, right - op);
+      SKIFF_CHECK(nested(text.substr(0, op), out.left));
+      SKIFF_CHECK(nested(text.substr(right), out.right));
+    }
+    out_.push_back({std::move(out)});
+    return {};
+  }
+
+  std::string_view rest_;
+  Steps& out_;
+  Budget& steps_;
   int depth_;
-  JsonPath path_;
 };
 
-Result<JsonPath> JsonPath::parse(std::string_view text) {
-  if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
-  if (text.starts_with('$')) text.remove_prefix(1);
-  return JsonPathParser(text).parse();
+// As in Go, an integer cannot be compared with a floating-point number.
+Result<bool> compare(std::string_view op, const Value& a, const Value& b) {
+  const bool ordered = a.is_number() || a.is_string();
+  if (a.type() != b.type() || !(ordered || (a.is_bool() && (op == "==" || op == "!="))))
+    return bad_request("incompatible types for comparison");
+  const bool equal = a == b;
+  const bool less = a.is_string() ? a.as_string().view() < b.as_string().view()
+                    : a.is_int()  ? a.as_int() < b.as_int()
+                                  : a.as_double() < b.as_double();
+  if (op == "==" || op == "!=") return equal == (op == "==");
+  if (op == "<" || op == ">=") return less == (op == "<");
+  if (op == "<=" || op == ">") return (less || equal) == (op == "<=");
+  return bad_request(fmt::format("unrecognized filter operator {}", op));
 }
 
-namespace {
+class Evaluator {
+ public:
+  explicit Evaluator(Budget& budget) : budget_(budget) {}
 
-constexpr std::size_t kVisitCost = 16;
+  Result<Values> evaluate(const Steps& steps, Values values) {
+    for (const JsonPath::Step& step : steps) {
+      Values next;
+      SKIFF_CHECK(spend(kVisitCost * (1 + values.size())));
+      SKIFF_CHECK(
+          std::visit([&](const auto& what) { return apply(what, values, next); }, step.what));
+      values = std::move(next);
+    }
+    return values;
+  }
 
-void append_children(const Value& value, std::vector<const Value*>& out) {
-  for (const Member& m : value.members()) out.push_back(&m.value);
-  for (const Value& v : value.items()) out.push_back(&v);
-}
+ private:
+  static constexpr std::size_t kVisitCost = 16;
 
-void append_descendants(const Value& value, std::vector<const Value*>& out) {
-  out.push_back(&value);
-  std::vector<const Value*> children;
-  append_children(value, children);
-  for (const Value* c : children) append_descendants(*c, out);
-}
+  Result<void> spend(std::size_t cost) {
+    if (budget_.spend(cost)) return {};
+    return Error{Code::too_large, "the path is too expensive"};
+  }
+
+  Result<void> add(const Value& value, Values& out) {
+    out.push_back(&value);
+    return spend(kVisitCost);
+  }
+
+  Result<void> apply(const Child& child, const Values& in, Values& out) {
+    for (const Value* value : in) {
+      SKIFF_CHECK(spend(child.name.size()));
+      if (const Value* found = value->find(child.name)) SKIFF_CHECK(add(*found, out));
+    }
+    return {};
+  }
+
+  Result<void> apply(Wildcard, const Values& in, Values& out) {
+    for (const Value* value : in) {
+      for (const Member& m : value->members()) SKIFF_CHECK(add(m.value, out));
+      for (const Value& item : value->items()) SKIFF_CHECK(add(item, out));
+    }
+    return {};
+  }
+
+  // Only values that have children, since another step follows.
+  Result<void> apply(Descendants, const Values& in, Values& out) {
+    for (const Value* value : in) {
+      if (value->empty()) continue;
+      SKIFF_CHECK(add(*value, out));
+      Values children;
+      SKIFF_CHECK(apply(Wildcard(), {value}, children));
+      SKIFF_CHECK(apply(Descendants(), children, out));
+    }
+    return {};
+  }
+
+  Result<void> apply(const Slice& slice, const Values& in, Values& out) {
+    for (const Value* value : in) {
+      if (value->is_null()) continue;
+      if (!value->is_array())
+        return bad_request(fmt::format("{} is not a list", json_type(*value)));
+      const std::int64_t size = std::ssize(value->items());
+      const auto position = [&](std::int64_t i) { return i < 0 ? i + size : i; };
+      const auto out_of_bounds = [&](std::int64_t i) {
+        return bad_request(fmt::format("array index out of bounds: index {}, length {}", i, size));
+      };
+      const std::int64_t from = position(slice.from.value_or(0));
+      std::int64_t to = position(slice.to.value_or(size));
+      if (!slice.single && from == to) break;  // as upstream, the remaining lists are skipped too
+      if (from < 0 || from >= size) return out_of_bounds(from);
+      if (slice.single) to = from + 1;
+      if (to < from || to > size) return out_of_bounds(to);
+      if (slice.stride < 1) return bad_request("step must be > 0");
+      for (std::int64_t i = from; i < to; i += std::min(slice.stride, size))
+        SKIFF_CHECK(add((*value)[static_cast<std::size_t>(i)], out));
+    }
+    return {};
+  }
+
+  Result<void> apply(const Union& parts, const Values& in, Values& out) {
+    for (const Steps& steps : parts.alternatives) {
+      SKIFF_TRY(const Values found, evaluate(steps, in));
+      out.insert(out.end(), found.begin(), found.end());
+    }
+    return {};
+  }
+
+  Result<void> apply(const Filter& filter, const Values& in, Values& out) {
+    for (const Value* value : in) {
+      if (!value->is_array())
+        return bad_request(fmt::format("{} is not a list", json_type(*value)));
+      for (const Value& item : value->items()) {
+        SKIFF_TRY(const bool selected, matches(filter, item));
+        SKIFF_CHECK(selected ? add(item, out) : spend(kVisitCost));
+      }
+    }
+    return {};
+  }
+
+  Result<void> apply(const Literal& literal, const Values&, Values& out) {
+    return add(literal.value, out);
+  }
+
+  static Result<void> apply(const Identifier& identifier, const Values&, Values&) {
+    return bad_request("unrecognized identifier " + identifier.name);
+  }
+
+  Result<bool> matches(const Filter& filter, const Value& item) {
+    const Result<Values> left = evaluate(filter.left, {&item});
+    if (filter.op.empty()) return !left || !left->empty();  // as upstream, an error is a match
+    if (!left) return left.error();
+    if (left->empty()) return false;
+    SKIFF_TRY(const Values right, evaluate(filter.right, {&item}));
+    if (left->size() > 1 || right.size() > 1)
+      return bad_request("can only compare one element at a time");
+    if (right.empty()) return false;
+    SKIFF_CHECK(spend(left->front()->as_string().size()));
+    return compare(filter.op, *left->front(), *right.front());
+  }
+
+  Budget& budget_;
+};
 
 }  // namespace
+}  // namespace json_path
 
-void JsonPath::apply_step(const Step& step, const Value& value, std::vector<const Value*>& out,
-                          Budget& budget) const {
-  const auto items = value.items();
-  const auto size = static_cast<std::int64_t>(items.size());
-  const auto position = [&](std::int64_t i) { return i < 0 ? i + size : i; };
-  switch (step.type) {
-    case Step::Type::member:
-      if (const Value* found = value.find(step.name)) out.push_back(found);
-      break;
-    case Step::Type::index:
-      if (const std::int64_t i = position(*step.from); i >= 0 && i < size) {
-        out.push_back(&items[static_cast<std::size_t>(i)]);
-      }
-      break;
-    case Step::Type::slice: {
-      const std::int64_t end = std::min(size, position(step.to.value_or(size)));
-      for (std::int64_t i = std::max<std::int64_t>(0, position(step.from.value_or(0))); i < end;
-           i += std::min(step.stride, size)) {
-        out.push_back(&items[static_cast<std::size_t>(i)]);
-      }
-      break;
-    }
-    case Step::Type::all:
-      append_children(value, out);
-      break;
-    case Step::Type::descend:
-      append_descendants(value, out);
-      break;
-    case Step::Type::filter: {
-      std::vector<const Value*> elements;
-      append_children(value, elements);
-      for (const Value* e : elements) {
-        if (!budget.spend(kVisitCost)) break;
-        if (step.filter->matches(*e, budget)) out.push_back(e);
-      }
-      break;
-    }
-  }
+JsonPath::JsonPath() : JsonPath(std::vector<Step>()) {}
+
+JsonPath::JsonPath(std::vector<Step> steps)
+    : steps_(std::make_shared<const std::vector<Step>>(std::move(steps))) {}
+
+Result<JsonPath> JsonPath::parse(std::string_view text) {
+  constexpr std::size_t kMaxSteps = 256;
+  if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
+  std::vector<Step> steps;
+  Budget budget(kMaxSteps);
+  if (const auto parsed = json_path::Parser(text, steps, budget, 0).parse(); !parsed)
+    return bad_request(fmt::format("invalid JSONPath \"{}\": {}", text, parsed.error().message));
+  return JsonPath(std::move(steps));
+}
+
+Result<std::vector<const Value*>> JsonPath::evaluate(const Value& root) const {
+  Budget unlimited(SIZE_MAX);
+  return json_path::Evaluator(unlimited).evaluate(*steps_, {&root});
 }
 
 std::vector<const Value*> JsonPath::find(const Value& root) const {
@@ -313,24 +392,16 @@ std::vector<const Value*> JsonPath::find(const Value& root) const {
 }
 
 std::vector<const Value*> JsonPath::find(const Value& root, Budget& budget) const {
-  std::vector<const Value*> here{&root};
-  for (const Step& step : steps_) {
-    std::vector<const Value*> next;
-    for (const Value* v : here) {
-      const std::size_t before = next.size();
-      apply_step(step, *v, next, budget);
-      if (!budget.spend(kVisitCost * (1 + next.size() - before) + step.name.size())) return {};
-    }
-    here = std::move(next);
-  }
-  return here;
+  auto found = json_path::Evaluator(budget).evaluate(*steps_, {&root});
+  return found ? std::move(*found) : json_path::Values();
 }
 
 std::vector<std::string> JsonPath::members() const {
   std::vector<std::string> out;
-  for (const Step& s : steps_) {
-    if (s.type != Step::Type::member) return {};
-    out.push_back(s.name);
+  for (const Step& step : *steps_) {
+    const auto* child = std::get_if<json_path::Child>(&step.what);
+    if (!child) return {};
+    out.push_back(child->name);
   }
   return out;
 }

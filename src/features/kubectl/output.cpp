@@ -41,45 +41,10 @@ std::string column_text(const Value& v) {
   return (v.is_object() ? "map[" : "[") + join(parts, " ") + "]";
 }
 
-// A path that fails for an index beyond a list, where JsonPath only finds nothing. Scripts rely on
-// that for {.items[0]}.
-class CheckedPath {
- public:
-  static Result<CheckedPath> parse(std::string_view text) {
-    CheckedPath out;
-    if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
-    SKIFF_TRY(out.path_, parse_field_path(text));
-    for (std::size_t at = text.find('['); at != text.npos; at = text.find('[', at + 1)) {
-      const std::string_view inside = text.substr(at + 1, text.find(']', at) - at - 1);
-      const auto index = parse_integer(inside.empty() ? "0" : inside);
-      // What precedes a bracket in a filter or in quotes is not a path.
-      const Result<JsonPath> list = parse_field_path(text.substr(0, at));
-      if (index && list) out.indexes_.emplace_back(*list, *index);
-    }
-    return out;
-  }
-
-  Result<std::vector<const Value*>> find(const Value& root) const {
-    for (const auto& [path, index] : indexes_) {
-      for (const Value* list : path.find(root)) {
-        const std::int64_t length = std::ssize(list->items());
-        if (list->is_null() || (index < length && index >= -length)) continue;
-        return bad_request(
-            fmt::format("array index out of bounds: index {}, length {}", index, length));
-      }
-    }
-    return path_.find(root);
-  }
-
- private:
-  JsonPath path_;
-  std::vector<std::pair<JsonPath, std::int64_t>> indexes_;
-};
-
 // Literal text, a path, or a loop over the matches of a path.
 struct TemplateNode {
   std::string text;
-  std::optional<CheckedPath> path;
+  std::optional<JsonPath> path;
   bool absolute = false;    // $: from the document's root, also in a loop
   bool is_current = false;  // {@}: the current element
   std::vector<TemplateNode> body;
@@ -161,7 +126,7 @@ class JsonPathParser {
     if (path.starts_with('$') || path.starts_with('@')) path.erase(0, 1);
     node.is_current = path.empty() || path == ".";
     if (!node.is_current) {
-      auto parsed = CheckedPath::parse(path);
+      auto parsed = parse_field_path(path);
       if (!parsed)
         return bad_request("error parsing jsonpath " + text_ + ", " + parsed.error().message);
       node.path = std::move(*parsed);
@@ -183,7 +148,7 @@ Result<void> execute_nodes(const std::vector<TemplateNode>& nodes, const Value& 
     const Value& from = node.absolute ? root : current;
     std::vector<const Value*> found = {&from};
     if (node.path) {
-      SKIFF_TRY(found, node.path->find(from));
+      SKIFF_TRY(found, node.path->evaluate(from));
     }
     for (std::size_t i = 0; i < found.size(); ++i) {
       if (node.loop) {
@@ -198,7 +163,7 @@ Result<void> execute_nodes(const std::vector<TemplateNode>& nodes, const Value& 
 
 // NAME:.metadata.name,IMAGE:.spec.containers[*].image
 Result<std::string> custom_columns(const std::string& spec, const Value& document, bool headers) {
-  std::vector<std::pair<std::string, CheckedPath>> columns;
+  std::vector<std::pair<std::string, JsonPath>> columns;
   std::vector<std::string> parts;
   int depth = 0;
   std::string part;
@@ -216,7 +181,7 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
       return bad_request("unexpected custom-columns spec: " + column +
                          ", expected <header>:<json-path-expr>");
     }
-    SKIFF_TRY(auto parsed, CheckedPath::parse(column.substr(colon + 1)));
+    SKIFF_TRY(auto parsed, parse_field_path(column.substr(colon + 1)));
     columns.emplace_back(column.substr(0, colon), std::move(parsed));
   }
   std::vector<Row> rows;
@@ -228,7 +193,7 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
     Row& row = rows.emplace_back();
     for (const auto& [name, path] : columns) {
       std::vector<std::string> cells;
-      SKIFF_TRY(const auto found, path.find(item));
+      SKIFF_TRY(const auto found, path.evaluate(item));
       for (const Value* v : found) cells.push_back(column_text(api::with_sorted_keys(*v)));
       row.push_back(found.empty() ? "<none>" : join(cells, ","));
     }

@@ -297,7 +297,7 @@ def test_errors_below_a_long_key_are_cut(load):
 
 
 def test_printer_columns_are_limited(load):
-    paths = [".a" + "..*" * 8, ".b[1::9223372036854775807].c", ".b[1::4611686018427387905].c"]
+    paths = [".a" + "...*" * 8, ".b[1::9223372036854775807].c", ".b[1::4611686018427387905].c"]
     free = {"x-kubernetes-preserve-unknown-fields": True}
     define(
         load,

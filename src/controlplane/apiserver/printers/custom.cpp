@@ -16,7 +16,8 @@ Value cell(const api::Column& column, const Result<api::JsonPath>& path, const V
   const Value& value = *found.front();
   if (column.type == "string") {
     if (value.is_null()) return "<no value>";
-    return value.is_string() ? std::string(value.as_string().view()) : api::to_json(value);
+    return value.is_string() ? std::string(value.as_string().view())
+                             : api::to_json(api::with_sorted_keys(value));
   }
   if (column.type == "date") {
     if (!value.is_string()) return {};
