@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/api/json_path.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/api/schema.hpp"
 
@@ -43,9 +42,14 @@ struct CompiledCrd {
   bool terminating = false;
 };
 
+// Whether a CRD with these names would share the storage of a built-in resource. It is not served,
+// and its deletion leaves those objects alone.
+bool shadows_built_in(std::string_view group, std::string_view plural);
+
 // Returns the served versions of a valid CRD, in the CRD's order. A terminating CRD without any
 // serves its storage version, so that its objects can be deleted. The result does not refer to
-// `crd`, and its schemas omit descriptions, which make up most of a published CRD.
+// `crd`, and its schemas omit descriptions, which make up most of a published CRD. It has the names
+// that the status has accepted, and the printer columns before the first invalid path.
 std::vector<ResourcePtr> compile_crd(const Value& crd);
 
 // Returns the whole schema of `custom` from the JSON of its CRD, for publishing.
@@ -58,8 +62,19 @@ Value crd_without_schemas(const Value& crd);
 std::string definition_name(std::string_view group, std::string_view version,
                             std::string_view kind);
 
+// Prunes a stored custom object, whose schema may have changed since. Unlike decode(), it
+// cannot fail: the malformed metadata fields of embedded resources are removed.
+void prune_stored(const Resource& resource, Value& doc);
+
 // Checks that a CRD schema is structural (KEP-2335) and at most 64 levels deep. Errors are reported
-// under `path`, in upstream's wording.
-void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors);
+// under `path`, in upstream's wording, except those that the `old` schema has too.
+void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors,
+                            const Value* old = nullptr);
+
+// The state of a CRD's annotation api-approved.kubernetes.io, which the groups of the Kubernetes
+// project need (KEP-2337).
+enum class ApiApproval : std::uint8_t { not_needed, missing, invalid, unapproved, approved };
+inline constexpr std::string_view kApiApprovalAnnotation = "api-approved.kubernetes.io";
+ApiApproval api_approval(const Value& crd);
 
 }  // namespace skiff::api

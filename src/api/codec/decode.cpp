@@ -290,6 +290,8 @@ class Decoder {
       DecodeFrame here{frame, f.name, 0, &type};
       SKIFF_CHECK(value(f.kind, &f, f.type, m.value, &here));
       if (!f.has_pointer && !f.always && is_empty(f.kind, m.value)) continue;
+      // An empty list of schemas, as in `items: []`, is no schema.
+      if (f.kind == Kind::any && f.type && m.value.is_array() && m.value.empty()) continue;
       slots[at] = &m;
     }
     std::vector<Member> ordered;

@@ -4,7 +4,9 @@
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/json_path.hpp"
 #include "skiff/api/stored_json.hpp"
+#include "skiff/api/version_order.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -38,8 +40,15 @@ struct Definition {
   }
 };
 
-// Returns a compact copy of the schema without the descriptions of its fields.
-Value without_descriptions(const Value& schema) {
+// Validation does not look at the defaults below additionalProperties.
+Value pruned_default(const Value& schema, const Value& given) {
+  Value value = given;
+  return custom::prune_default(schema, value) ? value : given;
+}
+
+// Returns a compact copy of the schema without the descriptions of its fields. Its defaults are
+// pruned, unless it is `in_metadata` of an embedded resource, whose fields it need not declare.
+Value compact_schema(const Value& schema, bool in_metadata = false) {
   if (!schema.is_object()) return schema;
   std::vector<Member> out;
   out.reserve(schema.size());
@@ -49,11 +58,14 @@ Value without_descriptions(const Value& schema) {
       std::vector<Member> properties;
       properties.reserve(m.value.size());
       for (const Member& p : m.value.members()) {
-        properties.push_back({p.name, without_descriptions(p.value)});
+        const bool is_metadata = p.name == "metadata" && custom::is_embedded(schema);
+        properties.push_back({p.name, compact_schema(p.value, in_metadata || is_metadata)});
       }
       out.push_back({m.name, Value::object(std::move(properties))});
     } else if (m.name == "items" || m.name == "additionalProperties") {
-      out.push_back({m.name, without_descriptions(m.value)});
+      out.push_back({m.name, compact_schema(m.value, in_metadata)});
+    } else if (m.name == "default" && !m.value.empty() && !in_metadata) {
+      out.push_back({m.name, pruned_default(schema, m.value)});
     } else {
       out.push_back(m);
     }
@@ -83,11 +95,19 @@ Value trim_definition(CustomResourceDefinition crd) {
   if (crd.deleting())
     trimmed.metadata().set_deletion_timestamp(crd.metadata().deletion_timestamp());
   trimmed.set_spec(copy_without_field(crd.spec(), crd.spec().versions()));
+  // A name that conflicts with another CRD's is not served. The plural and kind cannot change.
+  if (const auto accepted = crd.status().accepted_names(); !accepted.kind().empty()) {
+    trimmed.spec().set_names(accepted);
+    trimmed.spec()
+        .names()
+        .set_plural(crd.spec().names().plural())
+        .set_kind(crd.spec().names().kind());
+  }
   for (const auto given : crd.spec().versions()) {
     auto version = copy_without_field(given, given.schema());
     if (const auto schema = given.schema().open_apiv3_schema(); schema.is_set()) {
       version.edit().schema().set_open_apiv3_schema(
-          Document<apiextensionsv1::JSONSchemaProps>(without_descriptions(schema.json())));
+          Document<apiextensionsv1::JSONSchemaProps>(compact_schema(schema.json())));
     }
     trimmed.spec().versions().add(std::move(version));
   }
@@ -131,6 +151,7 @@ std::span<const Column> columns_of(Definition& d, CustomResourceDefinitionVersio
                  .description = "Name must be unique within a namespace."});
   for (const auto c : version.additional_printer_columns()) {
     const auto& path = c.json_path();
+    if (!JsonPath::parse(path)) break;
     std::string_view description = c.description();
     if (description.empty()) {
       description = d.keep("Custom resource definition column (in JSONPath format): " + path);
@@ -142,7 +163,7 @@ std::span<const Column> columns_of(Definition& d, CustomResourceDefinitionVersio
                    .priority = static_cast<int>(c.priority()),
                    .json_path = path});
   }
-  if (out.size() == 1) {
+  if (version.additional_printer_columns().empty()) {
     out.push_back({.name = "Age",
                    .type = "date",
                    .description = "How long ago the object was created.",
@@ -170,6 +191,19 @@ std::span<const Subresource> subresources_of(Definition& d, CustomResourceDefini
   return out;
 }
 
+// Recommends the most preferred version, if that is newer.
+std::string default_deprecation_warning(apiextensionsv1::CustomResourceDefinitionSpec spec,
+                                        std::string_view deprecated) {
+  std::string_view best = deprecated;
+  for (const auto v : spec.versions()) {
+    if (v.served() && !v.deprecated() && is_preferred_version(v.name(), best)) best = v.name();
+  }
+  const auto text = [&](std::string_view version) {
+    return fmt::format("{}/{} {}", spec.group(), version, spec.names().kind());
+  };
+  return text(deprecated) + " is deprecated" + (best == deprecated ? "" : "; use " + text(best));
+}
+
 void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   const auto spec = d.crd().spec();
   const auto names = spec.names();
@@ -183,10 +217,8 @@ void add_kind(Definition& d, CustomResourceDefinitionVersion version) {
   k.terminating = metadata.has_deletion_timestamp();
   if (version.deprecated()) {
     k.deprecation_warning = version.deprecation_warning();
-    if (k.deprecation_warning.empty()) {
-      k.deprecation_warning =
-          spec.group() + "/" + version.name() + " " + names.kind() + " is deprecated";
-    }
+    if (k.deprecation_warning.empty())
+      k.deprecation_warning = default_deprecation_warning(spec, version.name());
   }
   const auto scale = version.subresources().scale();
   k.spec_replicas = scale_members_of(scale.spec_replicas_path());
@@ -265,7 +297,14 @@ Value schema_with_descriptions(const Resource& custom, std::string_view crd) {
   return *custom.type->schema;
 }
 
+bool shadows_built_in(std::string_view group, std::string_view plural) {
+  const Resource* built_in = storage_resource(group, plural);
+  return built_in && built_in->allows(kDelete);
+}
+
 std::vector<ResourcePtr> compile_crd(const Value& crd) {
+  const auto spec = CustomResourceDefinition(crd).spec();
+  if (shadows_built_in(spec.group(), spec.names().plural())) return {};
   auto d = std::make_shared<Definition>();
   d->document = Object::make(trim_definition(CustomResourceDefinition(crd)));
   const auto versions = d->crd().spec().versions();

@@ -4,6 +4,7 @@
 #include "field_path.hpp"
 #include "field_reports.hpp"
 #include "member_eraser.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::custom {
@@ -11,18 +12,33 @@ namespace {
 
 constexpr std::string_view kUnknownFieldPrefix = "unknown field \"";
 
-bool is_type_or_object_meta(std::string_view member) {
-  return member == "apiVersion" || member == "kind" || member == "metadata";
-}
-
 const Type& object_meta() {
   static const Type* type = find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
   return *type;
 }
 
+// Decodes as much of it as possible.
+void drop_malformed_metadata(Value& metadata) {
+  if (!metadata.is_object()) return;
+  if (Value whole = metadata; api::decode(object_meta(), whole, nullptr))
+    return metadata.swap(whole);
+  std::erase_if(metadata.mutable_members(), [](const Member& m) {
+    Value one = Value::object({{m.name, m.value}});
+    return !api::decode(object_meta(), one, nullptr);
+  });
+  (void)api::decode(object_meta(), metadata, nullptr);
+}
+
 class Pruner {
  public:
-  Pruner(const Value& root, std::vector<std::string>* unknown) : root_(&root), unknown_(unknown) {}
+  enum class IfMalformed : std::uint8_t { fail, drop };
+
+  // `root` is the schema of a whole object, or null. `unknown` may be null.
+  Pruner(const Value* root, std::vector<std::string>* unknown, IfMalformed if_malformed)
+      : root_(root), unknown_(unknown), if_malformed_(if_malformed) {}
+
+  // Not counting the fields of metadata.
+  bool has_pruned() const { return has_pruned_; }
 
   // With a null `schema`, no field is known. `preserves` is set for the items of a list that
   // preserves unknown fields: that reaches through nested lists, but not into declared properties.
@@ -51,11 +67,18 @@ class Pruner {
       if (!path_.empty()) path_ += '.';
       path_ += name;
       if (resource && is_type_or_object_meta(name)) {
-        SKIFF_CHECK(decode_meta_field(name, m.value));
+        if (if_malformed_ == IfMalformed::fail) {
+          if (schema != root_ || !m.value.is_null()) SKIFF_CHECK(decode_meta_field(name, m.value));
+        } else if (name == "metadata") {
+          drop_malformed_metadata(m.value);
+        } else if (!m.value.is_string()) {
+          eraser.erase_later(name);
+        }
       } else if (const Value* member_schema = schema ? schema_of_member(*schema, name) : nullptr) {
         SKIFF_CHECK(prune(m.value, member_schema, false));
       } else if (!preserves) {
         report(path_);
+        has_pruned_ = true;
         eraser.erase_later(name);
       }
       path_.resize(length);
@@ -64,11 +87,11 @@ class Pruner {
   }
 
   Result<void> decode_meta_field(std::string_view name, Value& value) {
-    if (value.is_null()) return {};
     if (name != "metadata") {
       if (value.is_string()) return {};
       return Error{Code::bad_request, path_ + " must be a string"};
     }
+    if (value.is_null()) value = Value::object();
     std::vector<std::string> unknown;
     if (auto done = api::decode(object_meta(), value, &unknown); !done) return done.error();
     for (const std::string& u : unknown) {
@@ -87,7 +110,9 @@ class Pruner {
 
   const Value* root_;
   std::vector<std::string>* unknown_;
+  IfMalformed if_malformed_;
   std::string path_;
+  bool has_pruned_ = false;
 };
 
 bool may_be_null(const Value& schema) { return schema["nullable"].as_bool(); }
@@ -136,9 +161,14 @@ const Value* schema_of_member(const Value& schema, std::string_view name) {
 
 Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* unknown) {
   if (!doc.is_object()) return Error{Code::bad_request, "the document is not a JSON object"};
-  SKIFF_CHECK(Pruner(schema, unknown).prune(doc, &schema, false));
   drop_nulls(doc, &schema);
-  return {};
+  return Pruner(&schema, unknown, Pruner::IfMalformed::fail).prune(doc, &schema, false);
+}
+
+Result<bool> prune_default(const Value& schema, Value& value) {
+  Pruner pruner(nullptr, nullptr, Pruner::IfMalformed::fail);
+  SKIFF_CHECK(pruner.prune(value, &schema, false));
+  return pruner.has_pruned();
 }
 
 void apply_defaults(const Value& schema, Value& value) {
@@ -155,6 +185,8 @@ void apply_defaults(const Value& schema, Value& value) {
     for (auto& [name, member] : value.mutable_members()) {
       if (member.is_null() || member.is_object() || member.is_array())
         fill_defaults(schema_of_member(schema, name), member);
+      // Its defaults may have fields that ObjectMeta lacks.
+      if (name == "metadata" && is_embedded(schema)) drop_malformed_metadata(member);
     }
   } else if (value.is_array()) {
     const Value* items = schema.find("items");
@@ -163,3 +195,10 @@ void apply_defaults(const Value& schema, Value& value) {
 }
 
 }  // namespace skiff::api::custom
+
+void skiff::api::prune_stored(const Resource& resource, Value& doc) {
+  using custom::Pruner;
+  const Value* schema = resource.type->schema;
+  custom::drop_nulls(doc, schema);
+  (void)Pruner(schema, nullptr, Pruner::IfMalformed::drop).prune(doc, schema, false);
+}

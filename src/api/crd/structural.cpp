@@ -5,7 +5,6 @@
 #include "crd/custom.hpp"
 #include "crd/rules.hpp"
 #include "field_path.hpp"
-#include "formats/openapi.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/lib/base/budget.hpp"
@@ -22,6 +21,25 @@ constexpr int kMaxSchemaDepth = 64;
 
 enum class Level : std::uint8_t { root, item, field };
 
+// Where a schema is within the schema of a CRD's version.
+struct Position {
+  Level level = Level::root;
+  int depth = 0;
+  // The members that lead here from the enclosing resource, if the first one is its apiVersion,
+  // kind or metadata. An empty name stands for an item.
+  std::vector<std::string_view> in_meta;
+  std::string no_defaults;     // why defaults are forbidden here, if they are
+  bool in_map_values = false;  // as upstream, their defaults are not validated
+
+  Position below(Level child_level, std::string_view name) const {
+    Position out = *this;
+    out.level = child_level;
+    ++out.depth;
+    if (!in_meta.empty()) out.in_meta.push_back(name);
+    return out;
+  }
+};
+
 bool is_atomic_item(const Value& items) {
   const auto& type = items["type"].as_string();
   if (type == "array") {
@@ -36,8 +54,9 @@ class Checker {
   explicit Checker(FieldErrors& errors) : errors_(errors) {}
 
   // Checks a schema that defines a field's structure.
-  void structural(const Path& path, const Value& schema, Level level, int depth) {
-    if (depth > kMaxSchemaDepth)
+  void structural(const Path& path, const Value& schema, const Position& position) {
+    const Level level = position.level;
+    if (position.depth > kMaxSchemaDepth)
       return errors_.forbidden(path, "must not be nested more than 64 deep");
     StepLimit::check_time();
     type(path, schema, level);
@@ -45,29 +64,48 @@ class Checker {
     list_type(path, schema);
     map_type(path, schema);
     if (level == Level::root || is_embedded(schema)) meta_fields(path, schema, level);
-    logical_junctors(path, schema, schema, path, depth);
+    if (!position.in_meta.empty() && is_embedded(schema)) {
+      errors_.forbidden(child(path, "x-kubernetes-embedded-resource"),
+                        "must not be used inside of resource meta");
+    }
+    logical_junctors(path, schema, Junctors::of_field, position.depth);
+    if (level == Level::root) declares_fields(path, schema, schema, path, 0);
     custom::check_rules(child(path, "x-kubernetes-validations"), schema["x-kubernetes-validations"],
                         errors_);
-    if (schema.has("default")) default_value(path, schema);
-
-    const Value& properties = schema["properties"];
-    for (const Member& m : properties.members()) {
-      structural(key(child(path, "properties"), m.name), m.value, Level::field, depth + 1);
-    }
-    if (const Value* additional = schema.find("additionalProperties")) {
-      const Path here = child(path, "additionalProperties");
-      if (level == Level::root) errors_.forbidden(here, "must not be used at the root");
-      if (!properties.empty() && !(additional->is_bool() && additional->as_bool())) {
-        errors_.forbidden(here, "additionalProperties and properties are mutual exclusive");
-      }
-      if (additional->is_object()) structural(here, *additional, Level::field, depth + 1);
-    }
-    if (const Value& items = schema["items"]; items.is_object()) {
-      structural(child(path, "items"), items, Level::item, depth + 1);
-    }
+    if (schema.has("default")) default_value(child(path, "default"), schema, position);
+    children(path, schema, position);
   }
 
  private:
+  enum class Junctors : std::uint8_t { of_field, of_first_all_of, nested };
+
+  void children(const Path& path, const Value& schema, const Position& position) {
+    const bool root = position.level == Level::root;
+    const Value& properties = schema["properties"];
+    for (const Member& m : properties.members()) {
+      Position inner = position.below(Level::field, m.name);
+      if ((root || is_embedded(schema)) && custom::is_type_or_object_meta(m.name)) {
+        inner.in_meta = {m.name};
+        if (root) inner.no_defaults = "in top-level " + std::string(m.name);
+      }
+      structural(key(child(path, "properties"), m.name), m.value, inner);
+    }
+    if (const Value* additional = schema.find("additionalProperties")) {
+      const Path here = child(path, "additionalProperties");
+      if (root) errors_.forbidden(here, "must not be used at the root");
+      if (!properties.empty() && !(additional->is_bool() && additional->as_bool())) {
+        errors_.forbidden(here, "additionalProperties and properties are mutual exclusive");
+      }
+      Position inner = position.below(Level::field, "*");
+      inner.in_map_values = true;
+      if (!inner.in_meta.empty())
+        inner.no_defaults = "inside additionalProperties applying to object metadata";
+      if (additional->is_object()) structural(here, *additional, inner);
+    }
+    if (const Value& items = schema["items"]; items.is_object())
+      structural(child(path, "items"), items, position.below(Level::item, ""));
+  }
+
   void type(const Path& path, const Value& schema, Level level) {
     const Path here = child(path, "type");
     const auto& type = schema["type"].as_string();
@@ -93,13 +131,8 @@ class Checker {
     if (level == Level::root && schema["nullable"].as_bool()) {
       errors_.forbidden(child(path, "nullable"), "nullable cannot be true at the root");
     }
-    if (type == "array" && !schema["items"].is_object()) {
-      if (schema["items"].is_array()) {
-        errors_.forbidden(child(path, "items"), "items must be a schema object and not an array");
-      } else {
-        errors_.required(child(path, "items"), "must be specified");
-      }
-    }
+    if (type == "array" && !schema["items"].is_object() && schema["items"].empty())
+      errors_.required(child(path, "items"), "must be specified");
   }
 
   // Rejects JSON Schema features that Kubernetes does not support.
@@ -109,9 +142,8 @@ class Checker {
       if (schema.has(name))
         errors_.forbidden(child(path, name), std::string(name) + " is not supported");
     }
-    if (const auto& format = schema["format"].as_string();
-        !format.empty() && !is_known_openapi_format(format))
-      errors_.warn("unrecognized format " + to_json(schema["format"]));
+    if (!schema["items"].items().empty())
+      errors_.forbidden(child(path, "items"), "items must be a schema object and not an array");
     if (schema["uniqueItems"].as_bool()) {
       errors_.forbidden(child(path, "uniqueItems"),
                         "uniqueItems cannot be set to true since the runtime complexity becomes "
@@ -262,7 +294,7 @@ class Checker {
     bool only_names = true;
     for (const Member& m : metadata->members()) {
       only_names =
-          only_names && (m.name == "type" || m.name == "description" || m.name == "properties");
+          only_names && (m.name == "type" || m.name == "default" || m.name == "properties");
     }
     for (const Member& m : (*metadata)["properties"].members()) {
       only_names = only_names && (m.name == "name" || m.name == "generateName");
@@ -281,33 +313,40 @@ class Checker {
            choices[1]["type"].as_string() == "string";
   }
 
-  // Schemas in allOf, anyOf, oneOf and not may only constrain fields that `structure` defines.
-  void logical_junctors(const Path& path, const Value& schema, const Value& structure,
-                        const Path& structure_path, int depth) {
-    if (depth > kMaxSchemaDepth)
-      return errors_.forbidden(path, "must not be nested more than 64 deep");
+  // Schemas in allOf, anyOf, oneOf and not may only constrain values. The exception is the choice
+  // between integer and string, directly in a field's anyOf or in the first schema of its allOf.
+  void logical_junctors(const Path& path, const Value& schema, Junctors where, int depth) {
     for (const std::string_view list : {"allOf", "anyOf", "oneOf"}) {
       const Value& branches = schema[list];
-      if (list == "anyOf" && is_int_or_string_choice(branches)) continue;
-      std::size_t index = 0;
-      for (const Value& s : branches.items()) {
-        value_validation(at(child(path, list), index++), s, structure, structure_path, depth + 1);
+      if (list == "anyOf" && where != Junctors::nested && is_int_or_string_choice(branches))
+        continue;
+      for (std::size_t i = 0; i < branches.size(); ++i) {
+        const bool first_all_of = where == Junctors::of_field && list == "allOf" && i == 0;
+        value_validation(at(child(path, list), i), branches[i], depth + 1,
+                         first_all_of ? Junctors::of_first_all_of : Junctors::nested);
       }
     }
-    if (const Value& other = schema["not"]; other.is_object()) {
-      value_validation(child(path, "not"), other, structure, structure_path, depth + 1);
-    }
+    if (const Value& other = schema["not"]; other.is_object())
+      value_validation(child(path, "not"), other, depth + 1);
   }
 
-  void value_validation(const Path& path, const Value& schema, const Value& structure,
-                        const Path& structure_path, int depth) {
+  void value_validation(const Path& path, const Value& schema, int depth,
+                        Junctors where = Junctors::nested) {
+    if (depth > kMaxSchemaDepth)
+      return errors_.forbidden(path, "must not be nested more than 64 deep");
     StepLimit::check_time();
+    if (const Value& additional = schema["additionalProperties"];
+        additional.is_object() || additional.as_bool()) {
+      errors_.forbidden(child(path, "additionalProperties"), "must be undefined to be structural");
+    } else if (additional.is_bool() && !schema["properties"].empty()) {
+      errors_.forbidden(child(path, "additionalProperties"),
+                        "additionalProperties and properties are mutual exclusive");
+    }
     for (const auto& [name, reason] :
          {std::pair("type", "must be empty to be structural"),
           std::pair("default", "must be undefined to be structural"),
           std::pair("title", "must be empty to be structural"),
           std::pair("description", "must be empty to be structural"),
-          std::pair("additionalProperties", "must be undefined to be structural"),
           std::pair("x-kubernetes-list-type", "must be undefined to be structural"),
           std::pair("x-kubernetes-map-type", "must be undefined to be structural"),
           std::pair("x-kubernetes-list-map-keys", "must be empty to be structural"),
@@ -321,44 +360,93 @@ class Checker {
       }
     }
     unsupported_features(path, schema);
-    logical_junctors(path, schema, structure, structure_path, depth);
-    if (const Value& items = schema["items"]; items.is_object()) {
-      nested_value_validation(child(path, "items"), items, structure.find("items"),
-                              child(structure_path, "items"), depth);
-    }
+    logical_junctors(path, schema, where, depth);
+    if (const Value& items = schema["items"]; items.is_object())
+      value_validation(child(path, "items"), items, depth + 1);
     for (const Member& m : schema["properties"].members()) {
       const Path here = key(child(path, "properties"), m.name);
       if (m.name == "metadata") {
         errors_.forbidden(here, "must not be specified in a nested context");
       }
-      nested_value_validation(here, m.value, structure["properties"].find(m.name),
-                              key(child(structure_path, "properties"), m.name), depth);
+      value_validation(here, m.value, depth + 1);
     }
   }
 
-  void nested_value_validation(const Path& path, const Value& schema, const Value* structure,
-                               const Path& structure_path, int depth) {
-    if (!structure) return errors_.required(structure_path, "because it is defined in " + path);
-    value_validation(path, schema, *structure, structure_path, depth + 1);
+  // `structure` must declare the fields that the junctors of `schema` constrain. Upstream checks
+  // this only for the junctors of the root.
+  void declares_fields(const Path& path, const Value& schema, const Value& structure,
+                       const Path& structure_path, int depth) {
+    if (depth > kMaxSchemaDepth) return;
+    StepLimit::check_time();
+    for (const std::string_view list : {"allOf", "anyOf", "oneOf"}) {
+      for (std::size_t i = 0; i < schema[list].size(); ++i)
+        declares_fields(at(child(path, list), i), schema[list][i], structure, structure_path,
+                        depth + 1);
+    }
+    if (const Value& other = schema["not"]; other.is_object())
+      declares_fields(child(path, "not"), other, structure, structure_path, depth + 1);
+    if (depth == 0) return;
+    const auto check = [&](const Path& step, const Value& constraint, const Value& declared) {
+      if (!declared.is_object())
+        return errors_.required(child(structure_path, step),
+                                "because it is defined in " + child(path, step));
+      declares_fields(child(path, step), constraint, declared, child(structure_path, step),
+                      depth + 1);
+    };
+    if (const Value& items = schema["items"]; items.is_object())
+      check("items", items, structure["items"]);
+    for (const Member& m : schema["properties"].members())
+      check(key("properties", m.name), m.value, structure["properties"][m.name]);
   }
 
-  void default_value(const Path& path, const Value& schema) {
-    const Value& value = schema["default"];
-    const Path here = child(path, "default");
-    Value pruned = Value::object({{"v", value}});
-    // Wrapped in an object, because kind, apiVersion and metadata are special at the root.
-    Value wrapper = Value::object({{"properties", Value::object({{"v", schema}})}});
-    std::vector<std::string> unknown;
-    (void)custom::decode(wrapper, pruned, &unknown);
-    // The server defines the metadata fields, regardless of the schema.
-    std::erase_if(unknown,
-                  [](const std::string& u) { return u.find(".metadata.") != std::string::npos; });
-    if (path.find("properties[metadata]") != Path::npos) unknown.clear();
-    if (!unknown.empty()) return errors_.invalid(here, value, "must not have unknown fields");
-    FieldErrors inner;
-    custom::validate(schema, value, nullptr, inner);
-    if (inner.empty()) custom::validate_rules(schema, value, nullptr, inner, default_budget_);
-    for (const Cause& c : inner.causes()) errors_.invalid(here, value, c.message);
+  // Checks a resource that has only this default, at the end of `members`.
+  bool results_in_valid_meta(const Path& path, const Value& value,
+                             std::span<const std::string_view> members) {
+    Value resource = value;
+    for (auto name = members.rbegin(); name != members.rend(); ++name) {
+      resource = name->empty() ? Value::array({std::move(resource)})
+                               : Value::object({{*name, std::move(resource)}});
+    }
+    if (!resource.has("apiVersion")) resource.set("apiVersion", "v1");
+    if (!resource.has("kind")) resource.set("kind", "Any");
+    const auto report = [&](const std::string& reason) {
+      errors_.invalid(path, value, "must result in valid metadata: " + reason);
+      return false;
+    };
+    const Value embedded = Value::object({{"x-kubernetes-embedded-resource", true}});
+    if (const auto decoded = custom::prune_default(embedded, resource); !decoded)
+      return report(decoded.error().message);
+    FieldErrors found;
+    custom::validate_embedded(resource, nullptr, found);
+    return found.empty() || report(found.causes()[0].field + ": " + found.causes()[0].message);
+  }
+
+  void default_value(const Path& path, const Value& schema, const Position& position) {
+    if (!position.no_defaults.empty())
+      return errors_.forbidden(path, "must not be set " + position.no_defaults);
+    if (position.in_map_values) return;
+    if (position.level == Level::root && !is_embedded(schema)) {
+      Value as_resource = schema;
+      as_resource.set("x-kubernetes-embedded-resource", true);
+      return default_value(path, as_resource, position);
+    }
+    const Value& given = schema["default"];
+    Value value = given;
+    if (!position.in_meta.empty()) {
+      if (!results_in_valid_meta(path, given, position.in_meta)) return;
+    } else if (const Result<bool> had_unknown = custom::prune_default(schema, value);
+               !had_unknown) {
+      return errors_.invalid(path, given, had_unknown.error().message);
+    } else if (*had_unknown) {
+      return errors_.invalid(path, given, "must not have unknown fields");
+    }
+    FieldErrors found;
+    custom::validate(schema, value, nullptr, found);
+    // A default must be valid both as a new value and as an unchanged one.
+    for (const Value* old : {&std::as_const(value), static_cast<const Value*>(nullptr)}) {
+      if (found.empty()) custom::validate_rules(schema, value, old, found, default_budget_);
+    }
+    custom::add_errors_below(path, found, errors_);
   }
 
   FieldErrors& errors_;
@@ -391,12 +479,27 @@ bool custom::patterns_fit_cost_limit(const Value& versions) {
   });
 }
 
-void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors) {
-  const std::size_t before = errors.causes().size();
-  Checker(errors).structural(path, schema, Level::root, 0);
+void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors,
+                            const Value* old) {
+  // Returns whether it has reported nothing.
+  const auto run = [&](const auto& check) {
+    FieldErrors found, existing;
+    check(schema, found);
+    if (old && !found.empty() && !found.full()) check(*old, existing);
+    bool valid = true;
+    for (const Cause& cause : found.causes()) {
+      const auto same = [&](const Cause& c) {
+        return c.field == cause.field && c.message == cause.message;
+      };
+      if (std::ranges::any_of(existing.causes(), same)) continue;
+      errors.add(cause.reason, cause.field, cause.message);
+      valid = false;
+    }
+    return valid;
+  };
   // Rules can be type-checked only against a valid schema.
-  if (!errors.full() && errors.causes().size() == before)
-    custom::check_rule_types(path, schema, errors);
+  if (run([&](const Value& one, FieldErrors& out) { Checker(out).structural(path, one, {}); }))
+    run([&](const Value& one, FieldErrors& out) { custom::check_rule_types(path, one, out); });
 }
 
 }  // namespace skiff::api

@@ -1,10 +1,12 @@
 // Validates custom resources against their CRD's OpenAPI schema, with kube-openapi's messages.
 #include <cmath>
+#include <functional>
 
 #include "crd/custom.hpp"
 #include "field_path.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -49,27 +51,56 @@ struct ValidationResult {
 // Errors of allOf, anyOf, oneOf and not have no field path; upstream prints this instead.
 constexpr std::string_view kNoPath = "<nil>";
 
+// Since this release, numbers and their limits must fit the schema's type and format.
+constexpr Release kNumberFormatsSince{36};
+
+// As upstream: of at most 53 bits, and with a tolerance for rounding errors.
+bool is_nearly_whole(double n) {
+  constexpr double kTolerance = 1e-9;
+  const double whole = std::round(n);
+  return std::abs(n) < 0x1p53 && (n == whole || std::abs(n - whole) < kTolerance * std::abs(whole));
+}
+
 bool is_whole(const Value& v) {
-  return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
+  return v.is_int() || (v.is_number() && is_nearly_whole(v.as_double()));
+}
+
+std::int64_t truncated(double n) {
+  return n >= 0x1p63 ? INT64_MAX : n <= -0x1p63 ? INT64_MIN : static_cast<std::int64_t>(n);
+}
+
+bool is_in_range(const Value& number, std::string_view type, std::string_view format) {
+  const double n = number.as_double();
+  if (type != "integer") return format != "float" || std::abs(n) < 0x1.ffffffp127;  // rounds down
+  if (!number.is_int() && (n != std::trunc(n) || std::abs(n) >= 0x1p63)) return false;
+  return format != "int32" || (n >= INT32_MIN && n <= INT32_MAX);
+}
+
+// As upstream, null matches nothing, and an integer matches every number with that integral part.
+bool is_enum_value(const Value& value, const Value& allowed) {
+  if (value.is_number() && !value.is_int() && allowed.is_int())
+    return truncated(value.as_double()) == allowed.as_int();
+  return !value.is_null() && value == allowed;
 }
 
 class Validator {
  public:
+  // Embedded resources are checked only if there is a list for their errors.
+  explicit Validator(FieldErrors* embedded_errors) : embedded_errors_(embedded_errors) {}
+
   ValidationResult check(const Value& schema, const Value& value, const Value* old,
                          const std::string& path) {
     charge_visit(path.size() / 8 + value.as_string().size());
     ValidationResult out;
-    if (is_unchanged(schema, value, old)) return out;
-    if (!check_type(schema, value, path, out) || value.is_null()) {
-      if (value.is_null()) enumeration(schema, value, path, out);
-      return out;
-    }
-    alternatives(schema, value, path, out);
+    if (old && *old == value) return out;
+    check_type(schema, value, path, out);
+    if (!value.is_null()) alternatives(schema, value, path, out);
     if (value.is_string()) string(schema, value, path, out);
     if (value.is_number()) number(schema, value, path, out);
     if (value.is_array()) array(schema, value, old, path, out);
     enumeration(schema, value, path, out);
     if (value.is_object()) object(schema, value, old, path, out);
+    if (!out.valid() && is_unchanged(schema, value, old)) return {};
     return out;
   }
 
@@ -83,30 +114,39 @@ class Validator {
     out.add({SchemaViolation::Type::other, path, value, path + " in body " + reason});
   }
 
-  static bool check_type(const Value& schema, const Value& value, const std::string& path,
-                         ValidationResult& out) {
-    ++out.checks;
+  static void add_type_error(ValidationResult& out, const std::string& path,
+                             std::string_view expected, const Value& actual) {
+    out.add({SchemaViolation::Type::type, path, actual,
+             fmt::format("{} in body must be of type {}: {}", path, expected, to_json(actual))});
+  }
+
+  static bool has_type(const Value& schema, const Value& value) {
     const String& expected = schema["type"].as_string();
     const bool int_or_string = is_int_or_string(schema);
-    if (expected.empty() && !int_or_string) return true;
-    const std::string_view actual = json_type(value);
-    bool fits = false;
-    if (value.is_null()) {
-      fits = schema["nullable"].as_bool();
-    } else if (int_or_string) {
-      fits = value.is_string() || is_whole(value);
-    } else if (expected == "integer") {
-      fits = is_whole(value);
-    } else if (expected == "number") {
-      fits = value.is_number();
-    } else {
-      fits = expected == actual;
+    if (expected.empty() && !int_or_string) {
+      // A format implies a string. Upstream also lets a list pass.
+      return value.is_string() || value.is_null() || value.is_array() ||
+             checked_format(schema).empty();
     }
-    if (fits) return true;
-    const std::string name(int_or_string ? "integer,string" : expected.view());
-    out.add({SchemaViolation::Type::type, path, actual,
-             path + " in body must be of type " + name + ": \"" + std::string(actual) + "\""});
-    return false;
+    if (value.is_null()) return schema["nullable"].as_bool();
+    if (int_or_string) return value.is_string() || is_whole(value);
+    if (expected == "integer") return is_whole(value);
+    return expected == "number" ? value.is_number() : expected == json_type(value);
+  }
+
+  static void check_type(const Value& schema, const Value& value, const std::string& path,
+                         ValidationResult& out) {
+    ++out.checks;
+    if (has_type(schema, value)) return;
+    const std::string_view format = checked_format(schema);
+    if (!format.empty() && (value.is_number() || value.is_bool() || value.is_object()))
+      return add_type_error(out, path, format,
+                            value.is_int()      ? "int64"
+                            : value.is_number() ? "float64"
+                                                : "");
+    add_type_error(out, path,
+                   is_int_or_string(schema) ? "integer,string" : schema["type"].as_string().view(),
+                   json_type(value));
   }
 
   // Nothing is ratcheted in here: an unchanged member would count as valid in every alternative.
@@ -178,19 +218,15 @@ class Validator {
               ValidationResult& out) {
     ++out.checks;
     const String& text = value.as_string();
-    if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
-      const auto limit = clamp_size(maximum.as_int());
-      if (character_count(text) > limit) {
-        out.add({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
-      }
-    }
-    if (const Value& minimum = schema["minLength"]; minimum.is_int()) {
-      if (static_cast<std::int64_t>(character_count(text)) < minimum.as_int()) {
-        add_error(out, path, value,
-                  fmt::format("should be at least {} chars long", minimum.as_int()));
-      }
-    }
-    if (const String& pattern = schema["pattern"].as_string(); !pattern.empty()) {
+    const Value &maximum = schema["maxLength"], &minimum = schema["minLength"];
+    const auto length = [&] { return static_cast<std::int64_t>(character_count(text)); };
+    // As upstream, only the first of these three is reported.
+    if (maximum.is_int() && length() > maximum.as_int()) {
+      out.add({SchemaViolation::Type::too_long, path, {}, "", {}, 0, clamp_size(maximum.as_int())});
+    } else if (minimum.is_int() && length() < minimum.as_int()) {
+      add_error(out, path, value,
+                fmt::format("should be at least {} chars long", minimum.as_int()));
+    } else if (const String& pattern = schema["pattern"].as_string(); !pattern.empty()) {
       constexpr std::size_t kMaxSteps = 1'000'000'000;  // a match cannot be interrupted
       constexpr std::size_t kWorkPerRegexCost = 10;
       LoopAllowance::charge(is_small_regex(pattern) ? pattern.size() : SIZE_MAX);
@@ -203,44 +239,73 @@ class Validator {
         add_error(out, path, value, "should match '" + pattern + "'");
       }
     }
-    const String& format = schema["format"].as_string();
-    if (!format.empty()) charge_visit(format.size() + 8 * text.size());
-    if (!format.empty() && !is_int_or_string(schema) && !has_openapi_format(format, text)) {
-      out.add({SchemaViolation::Type::type, path, value,
-               path + " in body must be of type " + format + ": " + to_json(value)});
+    const std::string_view format = checked_format(schema);
+    if (format.empty()) return;
+    charge_visit(8 * text.size());
+    if (!has_openapi_format(format, text)) add_type_error(out, path, format, value);
+  }
+
+  // `what` is the number's role in the message.
+  static void check_range(const Value& schema, const Value& number, std::string_view what,
+                          const std::string& path, ValidationResult& out) {
+    if (release() < kNumberFormatsSince || is_int_or_string(schema)) return;
+    const std::string_view type = schema["type"].as_string(), format = checked_format(schema);
+    if (is_in_range(number, type, format)) return;
+    out.add(
+        {SchemaViolation::Type::other, std::string(kNoPath), "",
+         fmt::format("{} value must be of type {} {} in {}", what, type,
+                     format.empty() ? "(default format)" : fmt::format("with format {}", format),
+                     path)});
+  }
+
+  // As upstream, an integer is checked against the integral part of a limit or factor.
+  static Value operand_for(const Value& value, double operand) {
+    return value.is_int() ? Value(truncated(operand)) : Value(operand);
+  }
+
+  static std::partial_ordering compare(const Value& a, const Value& b) {
+    return a.is_int() ? a.as_int() <=> b.as_int() : a.as_double() <=> b.as_double();
+  }
+
+  static void multiple_of(const Value& factor, const Value& value, const std::string& path,
+                          ValidationResult& out) {
+    const double n = value.as_double(), f = factor.as_double();
+    if (f <= 0) {
+      out.add({SchemaViolation::Type::other, path, factor,
+               fmt::format("factor MultipleOf declared for {} must be positive: {}", path,
+                           to_json(factor))});
+    } else if (value.is_int() ? value.as_int() % factor.as_int() != 0
+                              : !is_nearly_whole(f < 1 ? 1 / f * n : n / f)) {
+      add_error(out, path, value, "should be a multiple of " + to_json(factor));
     }
   }
 
   static void number(const Value& schema, const Value& value, const std::string& path,
                      ValidationResult& out) {
     ++out.checks;
-    const double n = value.as_double();
-    const String& format = schema["format"].as_string();
-    if (format == "int32" && schema["type"].as_string() == "integer" &&
-        (n < INT32_MIN || n > INT32_MAX)) {
-      out.add({SchemaViolation::Type::other, std::string(kNoPath), "",
-               "Checked value must be of type integer with format int32 in " + path});
+    check_range(schema, value, "Checked", path, out);
+    if (const Value& given = schema["multipleOf"]; given.is_number()) {
+      check_range(schema, given.as_double(), "MultipleOf", path, out);
+      multiple_of(operand_for(value, given.as_double()), value, path, out);
     }
-    if (const Value& limit = schema["maximum"]; limit.is_number()) {
-      const bool exclusive = schema["exclusiveMaximum"].as_bool();
-      if (exclusive ? n >= limit.as_double() : n > limit.as_double()) {
-        add_error(out, path, value,
-                  (exclusive ? "should be less than " : "should be less than or equal to ") +
-                      to_json(limit));
-      }
-    }
-    if (const Value& limit = schema["minimum"]; limit.is_number()) {
+    if (const Value& given = schema["minimum"]; given.is_number()) {
+      check_range(schema, given.as_double(), "Minimum boundary", path, out);
+      const Value limit = operand_for(value, given.as_double());
       const bool exclusive = schema["exclusiveMinimum"].as_bool();
-      if (exclusive ? n <= limit.as_double() : n < limit.as_double()) {
+      if (exclusive ? compare(value, limit) <= 0 : compare(value, limit) < 0) {
         add_error(out, path, value,
                   (exclusive ? "should be greater than " : "should be greater than or equal to ") +
                       to_json(limit));
       }
     }
-    if (const Value& factor = schema["multipleOf"]; factor.is_number() && factor.as_double() > 0) {
-      const double times = n / factor.as_double();
-      if (std::abs(times - std::nearbyint(times)) > 1e-9) {
-        add_error(out, path, value, "should be a multiple of " + to_json(factor));
+    if (const Value& given = schema["maximum"]; given.is_number()) {
+      check_range(schema, given.as_double(), "Maximum boundary", path, out);
+      const Value limit = operand_for(value, given.as_double());
+      const bool exclusive = schema["exclusiveMaximum"].as_bool();
+      if (exclusive ? compare(value, limit) >= 0 : compare(value, limit) > 0) {
+        add_error(out, path, value,
+                  (exclusive ? "should be less than " : "should be less than or equal to ") +
+                      to_json(limit));
       }
     }
   }
@@ -251,7 +316,7 @@ class Validator {
     ++out.checks;
     if (allowed.empty()) return;
     if (!is_on_worker()) charge_visit(schema["enum"].footprint() / 8);
-    if (std::find(allowed.begin(), allowed.end(), value) != allowed.end()) return;
+    if (std::ranges::any_of(allowed, std::bind_front(is_enum_value, std::cref(value)))) return;
     std::vector<std::string> texts;
     for (const Value& a : allowed)
       texts.push_back(a.is_string() ? std::string(a.as_string().view()) : to_json(a));
@@ -303,12 +368,14 @@ class Validator {
         if (!additional.is_object()) continue;
         member_schema = &additional;
       }
-      const Value* before = old ? old->find(m.name) : nullptr;
+      const bool is_type_meta = path.empty() && (m.name == "kind" || m.name == "apiVersion");
+      const Value* before = old && !is_type_meta ? old->find(m.name) : nullptr;
       out.merge(check(*member_schema, m.value, before, child(path, m.name)));
     }
-    for (const char* name : {"apiVersion", "kind"}) {
-      if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.add({SchemaViolation::Type::required, child(path, name)});
+    if (embedded_errors_ && is_embedded(schema)) {
+      FieldErrors found;
+      validate_embedded(value, old, found);
+      add_errors_below(path, found, *embedded_errors_);
     }
     for (const Value& name : schema["required"].items()) {
       if (out.full()) break;
@@ -318,9 +385,12 @@ class Validator {
     }
     ++out.checks;
   }
+
+  FieldErrors* embedded_errors_;
 };
 
 void report(SchemaViolation p, FieldErrors& errors) {
+  if (p.path.empty()) p.path = kNoPath;
   switch (p.type) {
     case SchemaViolation::Type::required:
       return errors.required(std::move(p.path));
@@ -337,12 +407,22 @@ void report(SchemaViolation p, FieldErrors& errors) {
   }
 }
 
+void run(Validator validator, const Value& schema, const Value& value, const Value* old,
+         FieldErrors& errors) {
+  ValidationResult result = validator.check(schema, value, old, "");
+  if (validator.too_long_for_pattern) {
+    errors.forbidden(*validator.too_long_for_pattern,
+                     "is too long to be matched against its pattern");
+  }
+  for (SchemaViolation& p : result.violations) report(std::move(p), errors);
+}
+
 // Reports the second occurrence of each repeated key.
 void report_duplicates(const std::string& path, const std::vector<Value>& keys,
                        FieldErrors& errors) {
   std::map<std::string, int> seen;
   for (std::size_t i = 0; i < keys.size(); ++i) {
-    if (++seen[to_json(keys[i])] == 2) {
+    if (++seen[to_json(with_sorted_keys(keys[i]))] == 2) {
       errors.duplicate(at(path, i), keys[i]);
     }
   }
@@ -411,23 +491,70 @@ const Value* OldItemIndex::find(const Value& item) const {
 
 bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
   if (!old || old->size() != value.size()) return false;
+  charge_visit(0);
+  if (value.is_object() && old->is_object()) {
+    return std::ranges::all_of(value.members(), [&](const Member& m) {
+      const Value *inner = schema_of_member(schema, m.name), *before = old->find(m.name);
+      return inner ? is_unchanged(*inner, m.value, before) : before && *before == m.value;
+    });
+  }
   if (*old == value) return true;
   const OldItemIndex old_items(schema, old);
   return value.is_array() && !value.empty() &&
          std::ranges::all_of(value.items(), [&](const Value& item) {
-           const Value* before = old_items.find(item);
-           return before && *before == item;
+           return is_unchanged(schema["items"], item, old_items.find(item));
          });
 }
 
-void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
-  Validator validator;
-  ValidationResult result = validator.check(schema, doc, old, "");
-  if (validator.too_long_for_pattern) {
-    errors.forbidden(*validator.too_long_for_pattern,
-                     "is too long to be matched against its pattern");
+std::string_view checked_format(const Value& schema) {
+  const std::string_view format = schema["format"].as_string();
+  if (format.empty()) return {};
+  charge_visit(format.size());
+  const std::string_view type = schema["type"].as_string();
+  bool checked = false;
+  if (type.empty() || type == "string" || is_int_or_string(schema)) {
+    checked = is_known_openapi_format(format);
+  } else if (release() >= kNumberFormatsSince) {
+    checked = (type == "integer" && (format == "int32" || format == "int64")) ||
+              (type == "number" && (format == "float" || format == "double"));
   }
-  for (SchemaViolation& p : result.violations) report(std::move(p), errors);
+  return checked ? format : std::string_view();
+}
+
+void collect_unrecognized_formats(const Value& schema, std::set<std::string_view>& out) {
+  const bool warns = release() >= kNumberFormatsSince || schema["type"].as_string() == "string";
+  const String& format = schema["format"].as_string();
+  if (warns && !format.empty() && checked_format(schema).empty()) out.insert(format);
+  for (const Member& m : schema.members()) {
+    if (m.name == "items" || m.name == "additionalProperties" || m.name == "not") {
+      collect_unrecognized_formats(m.value, out);
+    } else if (m.name == "properties" || m.name == "allOf" || m.name == "anyOf" ||
+               m.name == "oneOf") {
+      for (const Member& property : m.value.members())
+        collect_unrecognized_formats(property.value, out);
+      for (const Value& branch : m.value.items()) collect_unrecognized_formats(branch, out);
+    }
+  }
+}
+
+void add_errors_below(const std::string& path, const FieldErrors& relative, FieldErrors& errors) {
+  for (const Cause& c : relative.causes()) {
+    charge_visit(path.size() + c.message.size());
+    errors.add(c.reason, c.field == kNoPath ? path : child(path, c.field), c.message);
+  }
+}
+
+void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
+  run(Validator(&errors), schema, doc, old, errors);
+}
+
+void validate_status(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
+  const Value* status = doc.find("status");
+  if (!status) return;
+  FieldErrors found;
+  run(Validator(nullptr), schema["properties"]["status"], *status,
+      old ? old->find("status") : nullptr, found);
+  add_errors_below("status", found, errors);
 }
 
 void validate_list_types(const Value& schema, const Value& doc, const Value* old,

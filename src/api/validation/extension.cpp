@@ -2,6 +2,8 @@
 #include <set>
 
 #include "crd/custom.hpp"
+#include "formats/openapi.hpp"
+#include "formats/request_uri.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apiextensions.hpp"
@@ -40,6 +42,10 @@ void validate_crd_scale(FieldErrors& errors, const Path& path,
   };
   check_under("specReplicasPath", scale.spec_replicas_path(), ".spec");
   check_under("statusReplicasPath", scale.status_replicas_path(), ".status");
+  const auto& selector = scale.label_selector_path();
+  if (!selector.empty() && !selector.starts_with(".spec.") && !selector.starts_with(".status."))
+    errors.invalid(child(path, "labelSelectorPath"), selector,
+                   "should be a json path under either .spec or .status");
 }
 
 void validate_selectable_fields(FieldErrors& errors, const Path& path,
@@ -55,6 +61,12 @@ void validate_selectable_fields(FieldErrors& errors, const Path& path,
     while (schema && !rest.empty())
       schema = custom::schema_of_member(*schema, next_token(rest, '.'));
     const auto& type = view_or_null<apiextensionsv1::JSONSchemaProps>(schema).type();
+    if (fields[i].json_path().find_first_of("[]") != std::string::npos)
+      errors.invalid(child(at(path, i), "jsonPath"), fields[i].json_path(),
+                     "is an invalid path: array notation is not allowed");
+    if (fields[i].json_path().starts_with(".metadata."))
+      errors.invalid(child(at(path, i), "jsonPath"), fields[i].json_path(),
+                     "must not point to fields in metadata");
     if (type != "string" && type != "boolean" && type != "integer")
       errors.invalid(child(at(path, i), "jsonPath"), fields[i].json_path(),
                      "must point to a field of type string, boolean or integer");
@@ -64,18 +76,25 @@ void validate_selectable_fields(FieldErrors& errors, const Path& path,
 void validate_conversion(FieldErrors& errors,
                          apiextensionsv1::CustomResourceConversion conversion) {
   const apiextensionsv1::WebhookConversion webhook = conversion.webhook();
+  const auto versions = webhook.conversion_review_versions();
   const Path path = "spec.conversion.webhookClientConfig";
+  const Path versions_path = "spec.conversion.conversionReviewVersions";
+  constexpr const char* kOnlyForWebhook = "should not be set when strategy is not set to Webhook";
   if (conversion.strategy() != apiextensionsv1::ConversionStrategyType::kWebhook) {
-    if (webhook.has_client_config())
-      errors.forbidden(path, "should not be set when strategy is not set to Webhook");
+    if (webhook.has_client_config()) errors.forbidden(path, kOnlyForWebhook);
+    if (!versions.empty()) errors.forbidden(versions_path, kOnlyForWebhook);
     return;
   }
   if (!webhook.has_client_config())
     errors.required(path, "required when strategy is set to Webhook");
-  const auto versions = webhook.conversion_review_versions();
-  if (!versions.contains("v1") && !versions.contains("v1beta1"))
-    errors.invalid("spec.conversion.conversionReviewVersions", versions.json(),
-                   "must include at least one of v1, v1beta1");
+  if (versions.empty()) return errors.required(versions_path);
+  std::set<std::string_view> seen;
+  for (const auto& [here, version] : elements(versions_path, versions)) {
+    if (!seen.insert(version).second) errors.invalid(here, version, "duplicate version");
+    check_text(errors, here, version, dns1035_label_errors);
+  }
+  if (!seen.contains("v1") && !seen.contains("v1beta1"))
+    errors.invalid(versions_path, versions.json(), "must include at least one of v1, v1beta1");
 }
 
 // Objects that are stored in a version could not be read without it.
@@ -91,8 +110,60 @@ void check_stored_versions(FieldErrors& errors, apiextensionsv1::CustomResourceD
   }
 }
 
-void validate_crd_versions(FieldErrors& errors,
-                           ListView<apiextensionsv1::CustomResourceDefinitionVersion> versions) {
+using CrdVersions = ListView<apiextensionsv1::CustomResourceDefinitionVersion>;
+
+void check_deprecation_warning(FieldErrors& errors, const Path& path,
+                               apiextensionsv1::CustomResourceDefinitionVersion version) {
+  constexpr std::size_t kMaxBytes = 256;
+  if (!version.has_deprecation_warning()) return;
+  const auto& text = version.deprecation_warning();
+  if (!version.deprecated()) {
+    errors.invalid(path, text, "can only be set for deprecated versions");
+  } else if (text.empty()) {
+    errors.invalid(path, text, "must not be an empty string");
+  } else if (text.size() > kMaxBytes) {
+    errors.invalid(path, text, "must be <= 256 characters long");
+  } else if (matches_regex(R"([^\pL\pM\pN\pP\pS ])", text)) {
+    errors.invalid(path, text, "must only contain printable UTF-8 characters");
+  }
+}
+
+// A write to the status is validated by itself, so no keyword may relate it to the other fields.
+void check_root_with_status(FieldErrors& errors, const Path& path, const Value& schema) {
+  for (const std::string_view keyword :
+       {"default", "enum", "maxProperties", "minProperties", "allOf", "oneOf", "anyOf", "not",
+        "x-kubernetes-embedded-resource", "x-kubernetes-int-or-string", "x-kubernetes-map-type"}) {
+    if (!schema.has(keyword)) continue;
+    errors.invalid(path, keyword,
+                   "is not allowed at the root of the schema if the status subresource is enabled");
+  }
+}
+
+// If all versions share one schema, its errors are reported once, at the legacy path.
+bool share_schema(CrdVersions versions) {
+  return std::ranges::all_of(versions, [&](auto v) { return v.schema() == versions[0].schema(); });
+}
+
+Path schema_path(bool shared, std::size_t index) {
+  return shared ? "spec.validation.openAPIV3Schema"
+                : child(at("spec.versions", index), "schema.openAPIV3Schema");
+}
+
+void warn_about_new_formats(FieldErrors& errors, CrdVersions versions, CrdVersions old) {
+  const auto formats_of = [](CrdVersions all) {
+    std::set<std::string_view> out;
+    for (const auto version : all)
+      custom::collect_unrecognized_formats(version.schema().open_apiv3_schema().json(), out);
+    return out;
+  };
+  const auto before = formats_of(old);
+  for (const std::string_view format : formats_of(versions)) {
+    if (!before.contains(format)) errors.warn("unrecognized format " + to_json(format));
+  }
+}
+
+// A version may keep the errors that its schema has in `old`, since validation has become stricter.
+void validate_crd_schemas(FieldErrors& errors, CrdVersions versions, CrdVersions old) {
   if (versions.empty()) return errors.required("spec.versions", "must have at least one version");
   constexpr std::size_t kMaxVersions = 100;
   if (!check_max_items(errors, "spec.versions", versions, kMaxVersions)) return;
@@ -101,11 +172,22 @@ void validate_crd_versions(FieldErrors& errors,
                             "the patterns of the schemas are too expensive to compile; use fewer "
                             "Unicode classes and counted repetitions");
   }
+  const bool shared = share_schema(versions);
+  for (std::size_t i = 0; i < (shared ? 1 : versions.size()); ++i) {
+    const auto schema = versions[i].schema().open_apiv3_schema();
+    const auto previous = old.find_if([&](auto v) { return v.name() == versions[i].name(); });
+    const auto before = (previous.is_set() ? previous : old[0]).schema().open_apiv3_schema();
+    if (!schema.is_set() || schema == before) continue;
+    validate_custom_schema(schema_path(shared, i), schema.json(), errors,
+                           before.is_set() ? &before.json() : nullptr);
+  }
+  warn_about_new_formats(errors, versions, old);
+}
+
+void validate_crd_versions(FieldErrors& errors, CrdVersions versions) {
   std::size_t storage_versions = 0;
   std::set<std::string_view> names;
-  // If all versions share one schema, its errors are reported once, at the legacy path.
-  const bool shared_schema = std::ranges::all_of(
-      versions, [&](auto version) { return version.schema() == versions[0].schema(); });
+  const bool shared = share_schema(versions);
   for (std::size_t i = 0; i < versions.size(); ++i) {
     const auto version = versions[i];
     const Path here = at("spec.versions", i);
@@ -116,16 +198,12 @@ void validate_crd_versions(FieldErrors& errors,
     const apiextensionsv1::JSONSchemaProps schema = version.schema().open_apiv3_schema();
     if (!schema.is_set())
       errors.required(child(here, "schema.openAPIV3Schema"), "schemas are required");
-    else if (!shared_schema)
-      validate_custom_schema(child(here, "schema.openAPIV3Schema"), schema.json(), errors);
-    else if (i == 0)
-      validate_custom_schema("spec.validation.openAPIV3Schema", schema.json(), errors);
+    if (version.subresources().has_status())
+      check_root_with_status(errors, schema_path(shared, i), schema.json());
     validate_crd_columns(
         errors, elements(here, "additionalPrinterColumns", version.additional_printer_columns()));
     validate_selectable_fields(errors, child(here, "selectableFields"), version);
-    if (version.has_deprecation_warning() && !version.deprecated())
-      errors.invalid(child(here, "deprecationWarning"), version.deprecation_warning(),
-                     "can only be set for deprecated versions");
+    check_deprecation_warning(errors, child(here, "deprecationWarning"), version);
     validate_crd_scale(errors, child(here, "subresources.scale"), version.subresources().scale());
   }
   if (storage_versions != 1)
@@ -152,17 +230,16 @@ void validate_crd_names(FieldErrors& errors, const Path& path,
     check_text(errors, here, name, dns1035_label_errors);
 }
 
-// Groups of the Kubernetes project need a reference to their API review (KEP-2337).
 void check_api_approval(const Subject& s) {
-  constexpr std::string_view kApproved = "api-approved.kubernetes.io";
-  const std::string group = "." + apiextensionsv1::CustomResourceDefinition(s.doc).spec().group();
-  if (!group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io")) return;
-  const auto& approval = object_meta(s.doc).annotations()[kApproved];
-  const Path path = key("metadata.annotations", kApproved);
-  if (approval.empty())
-    s.errors.required(path, "is needed in the groups k8s.io and kubernetes.io");
-  else if (!approval.starts_with("unapproved") && approval.find("://") == std::string::npos)
-    s.errors.invalid(path, approval, "must be a URL or start with \"unapproved\"");
+  const ApiApproval approval = api_approval(s.doc);
+  if (s.old && approval == api_approval(*s.old)) return;
+  const Path path = key("metadata.annotations", kApiApprovalAnnotation);
+  const std::string rule =
+      fmt::format("protected groups must have approval annotation \"{}\"", kApiApprovalAnnotation);
+  if (approval == ApiApproval::missing) s.errors.required(path, rule);
+  if (approval == ApiApproval::invalid)
+    s.errors.invalid(path, object_meta(s.doc).annotations()[kApiApprovalAnnotation],
+                     rule + " with either a URL or a reason starting with \"unapproved\"");
 }
 
 void check_crd(const Subject& s) {
@@ -176,24 +253,25 @@ void check_crd(const Subject& s) {
   if (crd.name() != spec.names().plural() + "." + spec.group())
     s.errors.invalid("metadata.name", as_encoded(crd.metadata(), crd.name()),
                      "must be spec.names.plural+\".\"+spec.group");
-  // Unchanged versions stay valid even if validation has become stricter.
   if (!s.old || before.versions() != spec.versions())
-    validate_crd_versions(s.errors, spec.versions());
+    validate_crd_schemas(s.errors, spec.versions(), before.versions());
+  validate_crd_versions(s.errors, spec.versions());
   validate_crd_names(s.errors, "spec.names", spec.names());
   validate_conversion(s.errors, spec.conversion());
   check_stored_versions(s.errors, crd);
   check_api_approval(s);
   if (spec.preserve_unknown_fields())
     s.errors.invalid("spec.preserveUnknownFields", true,
-                     "must be false in order to use defaults in the schema");
+                     "cannot set to true; use x-kubernetes-preserve-unknown-fields in the schemas");
   if (!s.old) return;
   if (spec.group() != before.group())
     s.errors.invalid("spec.group", as_encoded(spec, spec.group()), kImmutable);
-  if (spec.scope() != before.scope())
-    s.errors.invalid("spec.scope", spec.scope().json(), kImmutable);
   if (spec.names().plural() != before.names().plural())
     s.errors.invalid("spec.names.plural", as_encoded(spec.names(), spec.names().plural()),
                      kImmutable);
+  if (!is_condition_true(old, "Established")) return;  // it has no objects yet
+  if (spec.scope() != before.scope())
+    s.errors.invalid("spec.scope", spec.scope().json(), kImmutable);
   if (spec.names().kind() != before.names().kind())
     s.errors.invalid("spec.names.kind", as_encoded(spec.names(), spec.names().kind()), kImmutable);
 }
@@ -266,6 +344,17 @@ void check_migration_status(const Subject& s) {
 }
 
 }  // namespace
+
+ApiApproval api_approval(const Value& crd) {
+  const std::string group = "." + apiextensionsv1::CustomResourceDefinition(crd).spec().group();
+  if (!group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io"))
+    return ApiApproval::not_needed;
+  const auto& text = object_meta(crd).annotations()[kApiApprovalAnnotation];
+  if (text.empty()) return ApiApproval::missing;
+  if (text.starts_with("unapproved")) return ApiApproval::unapproved;
+  const auto url = RequestUri::parse(text);
+  return url && !url->host.empty() ? ApiApproval::approved : ApiApproval::invalid;
+}
 
 const KindRules kExtensionRules = {
     {"io.k8s.api.storagemigration.v1.StorageVersionMigration", check_migration},

@@ -15,7 +15,11 @@ constexpr std::size_t kMaxCronJobNameLength = 52;  // jobs add eleven characters
 
 using NameRule = ErrorMessages (*)(std::string_view name);
 
+// A resource inside a custom object is validated as one without a name of its own.
+bool is_embedded_resource(const Resource& r) { return r.plural.empty(); }
+
 NameRule name_rule(const Resource& r) {
+  if (is_embedded_resource(r)) return path_segment_errors;
   if (r.group == "rbac.authorization.k8s.io") return path_segment_errors;
   if (r.is("certificates.k8s.io", "certificatesigningrequests") ||
       r.is("certificates.k8s.io", "clustertrustbundles"))
@@ -101,6 +105,7 @@ void validate_owners(FieldErrors& errors, ListView<metav1::OwnerReference> owner
 
 // Upstream requires a domain in the finalizers of most built-in kinds.
 bool needs_qualified_finalizers(const Resource& r) {
+  if (is_embedded_resource(r)) return false;
   constexpr std::string_view kLenientGroups[] = {"policy",
                                                  "coordination.k8s.io",
                                                  "events.k8s.io",

@@ -5,9 +5,6 @@
 #include <unordered_map>
 
 #include "codec/struct_reader.hpp"
-#include "crd/custom.hpp"
-#include "crd/rules.hpp"
-#include "skiff/api/crd.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "validation/devices.hpp"
@@ -242,34 +239,6 @@ void validate_against_schema(const Subject& s) {
   }
 }
 
-void validate_scale_replicas(const Subject& s, const std::vector<std::string>& members) {
-  const Value* count = &s.doc;
-  Path path;
-  for (const std::string& name : members) {
-    count = &(*count)[name];
-    path += "." + name;
-  }
-  if (!members.empty() && !count->is_null() && count->as_int(-1) < 0)
-    s.errors.invalid(path, *count, "should be a non-negative integer");
-  if (count->as_int() > INT32_MAX)
-    s.errors.invalid(path, *count, "should be less than or equal to 2147483647");
-}
-
-void validate_custom(const Subject& s) {
-  const Value& schema = *s.resource.type->schema;
-  custom::validate(schema, s.doc, s.old, s.errors);
-  custom::validate_list_types(schema, s.doc, s.old, s.errors);
-  validate_scale_replicas(s, s.resource.custom->spec_replicas);
-  validate_scale_replicas(s, s.resource.custom->status_replicas);
-  // CEL rules assume that fields are present, of the right type and within their size limits.
-  const bool well_formed =
-      !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
-        return c.reason == "FieldValueInvalid" || c.reason == "FieldValueDuplicate";
-      });
-  std::uint64_t budget = custom::kObjectBudget;
-  if (well_formed) custom::validate_rules(schema, s.doc, s.old, s.errors, budget);
-}
-
 void validate_built_in(const Subject& s) {
   validate_metadata(s.resource, s.doc, s.old, s.errors);
   validate_against_schema(s);
@@ -364,7 +333,7 @@ void validate(const Resource& resource, const Value& doc, const Value* old,
   Subject subject{resource, doc, old, subresource, errors};
   if (!resource.type->schema) return old ? validate_update(subject) : validate_built_in(subject);
   validate_metadata(resource, doc, old, errors);
-  validate_custom(subject);
+  validate_custom_resource(subject);
 }
 
 }  // namespace skiff::api

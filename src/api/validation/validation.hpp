@@ -221,6 +221,9 @@ struct Subject {
   }
 };
 
+// Everything but the metadata.
+void validate_custom_resource(const Subject& s);
+
 struct KindRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(const Subject&);

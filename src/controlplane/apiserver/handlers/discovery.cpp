@@ -6,6 +6,7 @@
 #include "skiff/api/editors/apidiscovery.hpp"
 #include "skiff/api/group_priority.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/version_order.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
@@ -18,34 +19,6 @@ using api::Value;
 std::string aggregated_type(std::string_view version) {
   return "application/json;g=apidiscovery.k8s.io;v=" + std::string(version) +
          ";as=APIGroupDiscoveryList";
-}
-
-// "v1" before "v1beta2" before "v1alpha1", "v10" before "v2"; other names after these, in order.
-struct VersionRank {
-  int stage = 0;  // 3: stable, 2: beta, 1: alpha
-  int major = 0;
-  int minor = 0;
-  auto operator<=>(const VersionRank&) const = default;
-};
-
-VersionRank rank_of(std::string_view version) {
-  constexpr std::string_view kBeta = "beta";
-  if (!version.starts_with('v')) return {};
-  version.remove_prefix(1);
-  if (const auto stable = parse_integer<int>(version)) return {3, *stable};
-  const bool beta = version.find(kBeta) != version.npos;
-  const std::string_view stage = beta ? kBeta : "alpha";
-  const std::size_t at = version.find(stage);
-  if (at == version.npos) return {};
-  const auto first = parse_integer<int>(version.substr(0, at));
-  const auto second = parse_integer<int>(version.substr(at + stage.size()));
-  return first && second ? VersionRank{beta ? 2 : 1, *first, *second} : VersionRank{};
-}
-
-bool comes_before(std::string_view a, std::string_view b) {
-  const VersionRank x = rank_of(a);
-  const VersionRank y = rank_of(b);
-  return x == y ? a < b : x > y;
 }
 
 struct Version {
@@ -84,7 +57,8 @@ Version& find_or_add_version(std::vector<Group>& groups, std::string_view group,
 void sort(std::vector<Group>& groups) {
   for (Group& g : groups) {
     std::stable_sort(g.versions.begin(), g.versions.end(), [](const Version& a, const Version& b) {
-      return a.priority == b.priority ? comes_before(a.name, b.name) : a.priority > b.priority;
+      return a.priority == b.priority ? api::is_preferred_version(a.name, b.name)
+                                      : a.priority > b.priority;
     });
   }
   std::stable_sort(groups.begin(), groups.end(), [](const Group& a, const Group& b) {
@@ -98,6 +72,13 @@ std::vector<std::string> verb_names(std::uint16_t mask) {
     if ((mask & bit) != 0) out.emplace_back(name);
   }
   return out;
+}
+
+// Upstream still serves updates of a terminating CRD's objects, but does not list them.
+std::vector<std::string> verb_names(const api::Resource& r) {
+  constexpr std::uint16_t kWhileTerminating =
+      api::kGet | api::kList | api::kWatch | api::kDelete | api::kDeleteCollection;
+  return verb_names(r.custom && r.custom->terminating ? kWhileTerminating : r.verbs);
 }
 
 std::string group_version(std::string_view group, std::string_view version) {
@@ -118,7 +99,7 @@ std::string storage_hash(const api::Resource& r) {
 
 void fill_legacy_resource(api::Editor<api::metav1::APIResource> out, const api::Resource& r) {
   out.set_name(r.plural).set_singular_name(r.singular).set_namespaced(r.namespaced);
-  out.set_kind(r.kind).set_verbs(verb_names(r.verbs));
+  out.set_kind(r.kind).set_verbs(verb_names(r));
   for (const std::string_view name : r.short_names) out.short_names().add(name);
   for (const std::string_view name : r.categories) out.categories().add(name);
   if (r.allows(api::kGet)) out.set_storage_version_hash(storage_hash(r));
@@ -166,7 +147,7 @@ void fill_aggregated_resource(api::Editor<apidiscoveryv2::APIResourceDiscovery> 
   out.set_resource(r.plural);
   out.response_kind().set_group(r.group).set_version(r.version).set_kind(r.kind);
   out.set_scope(r.namespaced ? Scope::kNamespaced : Scope::kCluster);
-  out.set_singular_resource(r.singular).set_verbs(verb_names(r.verbs));
+  out.set_singular_resource(r.singular).set_verbs(verb_names(r));
   for (const std::string_view name : r.short_names) out.short_names().add(name);
   for (const std::string_view name : r.categories) out.categories().add(name);
   for (const api::Subresource& s : r.subresources) {

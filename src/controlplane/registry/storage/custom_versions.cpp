@@ -27,10 +27,9 @@ std::string cache_key(const api::Resource& served, const store::Item& item) {
   return fmt::format("{}/{}{}", served.custom->spec_version, served.version, item.key);
 }
 
-// Decoding fails only for metadata of the wrong shape, which no stored object has.
 Value pruned_as(const api::Resource& version, const ItemPtr& item) {
   Value doc = object_of(item)->root();
-  (void)api::decode(*version.type, doc, nullptr);
+  api::prune_stored(version, doc);
   set_type(doc, version);
   return doc;
 }
