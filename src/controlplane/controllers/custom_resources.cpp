@@ -1,5 +1,6 @@
 #include "custom_resources.hpp"
 
+#include "skiff/api/crd.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
@@ -7,6 +8,7 @@ namespace skiff::controllers {
 std::optional<CustomResource> custom_resource(Crd definition) {
   if (!api::is_condition_true(definition, "Established")) return std::nullopt;
   const auto spec = definition.spec();
+  if (api::shadows_built_in(spec.group(), spec.names().plural())) return std::nullopt;
   const api::String* version = nullptr;
   for (const auto v : spec.versions()) {
     if (v.served() && (!version || v.storage())) version = &v.name();

@@ -67,9 +67,16 @@ Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid
   using api::conversionv1::ConversionReview;
   const auto response = ConversionReview(reply).response();
   if (!response.json().is_object()) return conversion_error("no response provided");
-  const bool requires_uid =
-      review_version(webhook_of(to).conversion_review_versions().json()) == "v1";
-  if (requires_uid && response.uid() != uid) {
+  const bool is_v1 = review_version(webhook_of(to).conversion_review_versions().json()) == "v1";
+  if (const ConversionReview review(reply);
+      is_v1 &&
+      (review.api_version() != "apiextensions.k8s.io/v1" || review.kind() != "ConversionReview")) {
+    return conversion_error(
+        fmt::format("expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, "
+                    "got {}, Kind={}",
+                    review.api_version(), review.kind()));
+  }
+  if (is_v1 && response.uid() != uid) {
     return conversion_error(
         fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }

@@ -48,6 +48,12 @@ void warn_about_deprecation(Context& c) {
   if (!warning.empty()) c.warnings.push_back(warning);
 }
 
+// A namespaced object needs a namespace in its path, and a cluster-scoped one must have none.
+bool matches_scope(const api::Resource& resource, const RequestInfo& info) {
+  if (!resource.namespaced || !info.ns.empty()) return resource.namespaced != info.ns.empty();
+  return info.name.empty() && (!resource.custom || info.verb == "list" || info.verb == "watch");
+}
+
 bool is_long_running(const Context& c) {
   if (!c.resource) return false;
   const std::string& sub = c.info.subresource;
@@ -71,11 +77,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
   }
   if (c.info.is_resource) {
     c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);
-    // A namespaced object needs a namespace in its path, and a cluster-scoped one must have none.
-    const bool misplaced =
-        c.resource &&
-        (c.resource->namespaced ? c.info.ns.empty() && !c.info.name.empty() : !c.info.ns.empty());
-    if (misplaced) c.resource = {};
+    if (c.resource && !matches_scope(*c.resource, c.info)) c.resource = {};
     warn_about_deprecation(c);
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }

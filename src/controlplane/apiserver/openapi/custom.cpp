@@ -59,9 +59,25 @@ void reduce_to_v2(Value& schema) {
     std::erase_if(required->mutable_items(), [&](const Value& name) {
       return schema["properties"][name.as_string()]["nullable"].as_bool();
     });
-    if (required->empty()) schema.erase("required");
+    if (required->empty() || schema["additionalProperties"]["nullable"].as_bool())
+      schema.erase("required");
   }
   for_each_child(schema, reduce_to_v2);
+}
+
+// Adds the anyOf that x-kubernetes-int-or-string stands for, for clients that lack the extension.
+void unfold_int_or_string(Value& schema) {
+  for_each_child(schema, unfold_int_or_string);
+  if (!schema["x-kubernetes-int-or-string"].as_bool()) return;
+  const Value choice =
+      Value::array({Value::object({{"type", "integer"}}), Value::object({{"type", "string"}})});
+  if (schema["anyOf"] == choice || schema["allOf"][std::size_t{0}]["anyOf"] == choice) return;
+  if (!schema.has("anyOf")) {
+    schema.set("anyOf", choice);
+    return;
+  }
+  std::vector<Value>& all = schema.member("allOf").mutable_items();
+  all.insert(all.begin(), Value::object({{"anyOf", choice}}));
 }
 
 void complete_embedded_resources(Dialect dialect, Value& schema) {
@@ -82,23 +98,23 @@ Value group_version_kind(const api::Resource& r, std::string_view kind) {
       {Value::object({{"group", r.group}, {"kind", kind}, {"version", r.version}})});
 }
 
+void add_selectable_fields(const api::Resource& r, Value& schema) {
+  for (const auto& s : r.custom->selectable)
+    schema.member("x-kubernetes-selectable-fields")
+        .push_back(Value::object({{"fieldPath", s.label}}));
+}
+
 Value object_schema(Dialect dialect, const api::Resource& r, std::string_view crd) {
   Value out = api::schema_with_descriptions(r, crd);
   if (dialect == Dialect::v2 && out[kPreserveUnknown].as_bool()) {
     out = Value::object({{"type", "object"}});  // listing any property would forbid all others
   } else {
-    if (dialect == Dialect::v2) reduce_to_v2(out);
+    dialect == Dialect::v2 ? reduce_to_v2(out) : unfold_int_or_string(out);
     complete_embedded_resources(dialect, out);
     add_type_and_metadata(dialect, out.member("properties"), kObjectMeta);
   }
   out.set("x-kubernetes-group-version-kind", group_version_kind(r, r.kind));
-  Value selectable = Value::array();
-  for (const auto& s : r.custom->selectable) {
-    selectable.push_back(Value::object({{"fieldPath", s.label}}));
-  }
-  if (!selectable.empty()) {
-    out.set("x-kubernetes-selectable-fields", std::move(selectable));
-  }
+  add_selectable_fields(r, out);
   return out;
 }
 
@@ -112,6 +128,7 @@ Value list_schema(Dialect dialect, const api::Resource& r) {
   out.set("description", std::string(r.custom->list_kind) + " is a list of " + std::string(r.kind));
   out.set("properties", std::move(properties));
   out.set("x-kubernetes-group-version-kind", group_version_kind(r, r.custom->list_kind));
+  add_selectable_fields(r, out);
   return out;
 }
 

@@ -3,6 +3,8 @@
 // CustomResourceDefinitions").
 #include "controller.hpp"
 #include "custom_resources.hpp"
+#include "skiff/api/client/conversion_ca.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "writes.hpp"
 
@@ -14,8 +16,9 @@ constexpr std::int64_t kCleanupPageSize = 500;
 constexpr Duration kFinalizerPollPeriod = 500ms;  // while objects wait for their finalizers
 
 using CrdNames = apiextensionsv1::CustomResourceDefinitionNames;
+using CrdStatus = apiextensionsv1::CustomResourceDefinitionStatus;
 
-// The names already accepted for other CRDs of a group.
+// The names already accepted for the CRDs of a group.
 struct NamesInUse {
   using Names = std::set<std::string, std::less<>>;
 
@@ -31,10 +34,9 @@ struct NamesInUse {
   Names kinds;      // kinds and list kinds
 };
 
-// Computes a CRD's accepted names and whether it is established.
-Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd definition,
-                                                                        const NamesInUse& taken,
-                                                                        WallTime now) {
+// Sets a CRD's accepted names and the condition NamesAccepted.
+void accept_names(api::Editor<CrdStatus> status, Crd definition, const NamesInUse& taken,
+                  WallTime now) {
   const CrdNames desired = definition.spec().names();
   const CrdNames previous = definition.status().accepted_names();
   std::string_view conflict;  // the reason of the last conflict
@@ -49,17 +51,12 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd defi
   const auto may_accept = [&](auto field, const NamesInUse::Names& used, std::string_view reason) {
     return is_free((desired.*field)(), (desired.*field)() == (previous.*field)(), used, reason);
   };
-  Document status(definition.status());
-  const auto accepted = status.edit().accepted_names();
+  const auto accepted = status.accepted_names();
   if (may_accept(&CrdNames::plural, taken.resources, "PluralConflict")) {
     accepted.set_plural(desired.plural());
   }
   if (may_accept(&CrdNames::singular, taken.resources, "SingularConflict")) {
     accepted.set_singular(desired.singular());
-  }
-  if (may_accept(&CrdNames::kind, taken.kinds, "KindConflict")) accepted.set_kind(desired.kind());
-  if (may_accept(&CrdNames::list_kind, taken.kinds, "ListKindConflict")) {
-    accepted.set_list_kind(desired.list_kind());
   }
   bool short_names_free = true;
   for (const auto& name : desired.short_names()) {
@@ -67,21 +64,53 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd defi
         is_free(name, previous.short_names().contains(name), taken.resources, "ShortNamesConflict");
   }
   if (short_names_free) accepted.set_short_names(if_set(desired.short_names()));
+  if (may_accept(&CrdNames::kind, taken.kinds, "KindConflict")) accepted.set_kind(desired.kind());
+  if (may_accept(&CrdNames::list_kind, taken.kinds, "ListKindConflict")) {
+    accepted.set_list_kind(desired.list_kind());
+  }
   accepted.set_categories(if_set(desired.categories()));
   if (conflict.empty()) {
-    set_condition(status.edit(), {"NamesAccepted", "True", "NoConflicts", message}, now);
+    set_condition(status, {"NamesAccepted", "True", "NoConflicts", message}, now);
+  } else {
+    set_condition(status, {"NamesAccepted", "False", conflict, message}, now);
+  }
+}
+
+void establish(api::Editor<CrdStatus> status, Crd definition, WallTime now) {
+  if (api::find_condition(status.view(), "NamesAccepted").status() != "True") {
+    set_condition(status, {"Established", "False", "NotAccepted", "not all names are accepted"},
+                  now);
+  } else if (client::has_invalid_conversion_ca(definition)) {
+    set_condition(status,
+                  {"Established", "False", "InvalidCABundle",
+                   "the caBundle of the conversion webhook has no certificate"},
+                  now);
+  } else {
     set_condition(
-        status.edit(),
+        status,
         {"Established", "True", "InitialNamesAccepted", "the initial names have been accepted"},
         now);
-    return status;
   }
-  set_condition(status.edit(), {"NamesAccepted", "False", conflict, message}, now);
-  if (!api::is_condition_true(definition, "Established")) {
-    set_condition(status.edit(),
-                  {"Established", "False", "NotAccepted", "not all names are accepted"}, now);
+}
+
+void report_api_approval(api::Editor<CrdStatus> status, Crd definition, WallTime now) {
+  const auto report = [&](const char* value, const char* reason, const std::string& message) {
+    set_condition(status, {"KubernetesAPIApprovalPolicyConformant", value, reason, message}, now);
+  };
+  const std::string text = definition.metadata().annotations()[api::kApiApprovalAnnotation];
+  const std::string annotation = "the annotation " + std::string(api::kApiApprovalAnnotation);
+  switch (api::api_approval(definition.json())) {
+    case api::ApiApproval::not_needed:
+      return;
+    case api::ApiApproval::missing:
+      return report("False", "MissingAnnotation", annotation + " is missing");
+    case api::ApiApproval::invalid:
+      return report("False", "InvalidAnnotation", annotation + " is not a URL");
+    case api::ApiApproval::unapproved:
+      return report("False", "UnapprovedAnnotation", "not approved: " + api::to_json(text));
+    case api::ApiApproval::approved:
+      return report("True", "ApprovedAnnotation", "approved in " + text);
   }
-  return status;
 }
 
 class CrdController final : public LoopController {
@@ -116,7 +145,7 @@ class CrdController final : public LoopController {
 NamesInUse CrdController::names_in_use(Crd definition) const {
   NamesInUse taken;
   for (const auto other : definitions_.all()) {
-    if (other->uid() != definition.uid() && other->spec().group() == definition.spec().group()) {
+    if (other->spec().group() == definition.spec().group()) {
       taken.add(other->status().accepted_names());
       if (const auto claim = claimed_.find(other->uid()); claim != claimed_.end()) {
         taken.add(*claim->second);
@@ -131,12 +160,15 @@ Task<Result<Outcome>> CrdController::reconcile(NamespacedName key) {
   const auto definition = definitions_.get(key);
   if (!definition) co_return outcome;
   if (definition->deleting()) co_return co_await clean_up(definition);
-  const bool settled = definition->spec().names() == definition->status().accepted_names() &&
-                       api::is_condition_true(*definition, "Established");
   claimed_.erase(definition->uid());
-  if (settled) co_return outcome;
-  Document status = naming_status(*definition, names_in_use(*definition), now());
-  claimed_.emplace(definition->uid(), Document(status->accepted_names()));
+  Document status(definition->status());
+  const bool established = api::is_condition_true(*definition, "Established");
+  if (!established || definition->spec().names() != status->accepted_names()) {
+    accept_names(status.edit(), *definition, names_in_use(*definition), now());
+    claimed_.emplace(definition->uid(), Document(status->accepted_names()));
+  }
+  if (!established) establish(status.edit(), *definition, now());
+  report_api_approval(status.edit(), *definition, now());
   SKIFF_CO_CHECK(co_await definitions_.store_status(definition, std::move(status), &outcome));
   co_return outcome;
 }

@@ -1,6 +1,9 @@
-// status.storedVersions of a CustomResourceDefinition.
+// status.storedVersions of a CustomResourceDefinition, and the CAs of its conversion webhook.
+#include "skiff/api/client/conversion_ca.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
+#include "skiff/lib/base/offload.hpp"
 #include "storage/keys.hpp"
 #include "strategy/strategy.hpp"
 
@@ -18,6 +21,10 @@ std::set<std::string> version_names(Definition crd) {
 bool has_webhook(Definition crd) {
   return crd.spec().conversion().strategy() ==
          api::apiextensionsv1::ConversionStrategyType::kWebhook;
+}
+
+const api::String& ca_bundle_of(Definition crd) {
+  return crd.spec().conversion().webhook().client_config().ca_bundle();
 }
 
 }  // namespace
@@ -65,6 +72,22 @@ Result<void> on_update(Call& call, Value& doc, const Value& old) {
     if (old_names.contains(name) || names.contains(name)) add_stored_version(doc, name);
   }
   return {};
+}
+
+// Until a CRD is established, its controller waits for a valid bundle.
+void validate(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) {
+  const Definition crd(doc), before = api::view_or_null<Definition>(old);
+  if (!api::is_condition_true(before, "Established") || ca_bundle_of(crd) == ca_bundle_of(before))
+    return;
+  bool breaks_webhook = false;
+  const auto checked = offload([&] {
+    breaks_webhook =
+        client::has_invalid_conversion_ca(crd) && !client::has_invalid_conversion_ca(before);
+  });
+  if (!checked || breaks_webhook) {
+    errors.invalid("spec.conversion.webhookClientConfig.caBundle", ca_bundle_of(crd),
+                   "unable to load root certificates: it has no valid certificate in PEM format");
+  }
 }
 
 }  // namespace skiff::registry::crds

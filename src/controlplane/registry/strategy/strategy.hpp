@@ -90,6 +90,7 @@ Result<void> on_update(Call& call, Value& doc, const Value& old);
 namespace crds {
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
+void validate(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
 // The names of the versions in which objects of a custom resource are stored now.
 Result<std::set<std::string>> versions_in_use(const Core& core, std::string_view group,
                                               std::string_view plural);

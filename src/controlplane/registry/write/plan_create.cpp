@@ -19,11 +19,6 @@ namespace {
 constexpr std::size_t kMaxNameBase = 58;
 constexpr std::size_t kSuffixLength = 5;
 
-Error terminating_definition() {
-  return {Code::method_not_allowed,
-          "create not allowed while custom resource definition is terminating"};
-}
-
 void generate_name(Core& core, api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
   const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
   if (base.empty()) return;  // validation reports the missing name
@@ -96,7 +91,10 @@ Result<void> draft_create(Core& core, Write& write, const WriteContext& context,
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
   const api::Resource& served = *target.resource;
   const api::Resource& hub = keys::hub(served);
-  if (served.custom && served.custom->terminating) return terminating_definition();
+  if (served.custom && served.custom->terminating) {
+    return errors::forbidden(served, api::object_meta(plan.document).name(),
+                             "create not allowed while custom resource definition is terminating");
+  }
   if (!served.allows(api::kCreate)) return errors::method_not_allowed(served, "create");
   plan.operation = Operation::create;
   plan.finish = finish_create;

@@ -1,4 +1,5 @@
 // make_plan(): the stages of planning, and the webhook calls between them.
+#include "skiff/api/crd.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
@@ -47,6 +48,15 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
 
 constexpr std::size_t kExpansion = 4;  // from JSON to a document
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+
+// As upstream, webhooks and policies do not see the deletion of a terminating CRD's objects. Their
+// operator has often been removed together with the CRD.
+bool is_definition_cleanup(const Write& write, const WriteContext& context) {
+  const api::CompiledCrd* crd = write.target.resource->custom;
+  return crd && crd->terminating && write.type == Write::Type::remove && context.user &&
+         context.user->name ==
+             "system:serviceaccount:kube-system:customresourcedefinition-controller";
+}
 
 bool needs_external_admission(const Core& core, const Write& write) {
   if (!core.admission) return false;
@@ -145,7 +155,8 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
-  plan->validation.with_hooks = needs_external_admission(*core, *write);
+  plan->validation.with_hooks =
+      !is_definition_cleanup(*write, *context) && needs_external_admission(*core, *write);
   if (target.resource->custom && write->type != Write::Type::create) {
     SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
   }
