@@ -205,6 +205,7 @@ struct Options {
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
   std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };
 
@@ -237,7 +238,8 @@ class Registry {
   Task<Result<Value>> admit_unstored(Operation operation, Target target, Value object,
                                      WriteContext context);
 
-  // Writes. One whose caller is cancelled takes effect whole or not at all.
+  // Writes. One whose caller is cancelled takes effect whole or not at all, except that a pod's
+  // deletion may stop after the pod was marked.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);
   Task<Result<Written>> update(Target target, Value object, WriteContext context);
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/certificates.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
@@ -37,11 +38,10 @@ void normalize_pod_cidrs(api::Editor<corev1::Node> node) {
 
 // Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
 // supports only PVCs and snapshots (KEP-1495).
-void normalize_data_source(Call& call, api::Editor<corev1::PersistentVolumeClaimSpec> spec) {
+void normalize_data_source(api::Editor<corev1::PersistentVolumeClaimSpec> spec) {
   const corev1::PersistentVolumeClaimSpec given = spec.view();
   if (!given.data_source_ref().namespace_().empty() &&
       !api::feature_enabled("CrossNamespaceVolumeDataSource")) {
-    call.warn("spec.dataSourceRef was dropped: sources in other namespaces are not supported");
     spec.clear_data_source_ref();
   }
   if (const auto source_ref = given.data_source_ref(); source_ref.is_set()) {
@@ -97,6 +97,12 @@ Result<void> service_account_create(Call&, Value& doc) {
   return {};
 }
 
+Result<void> limit_range_create(Call& call, Value& doc) {
+  if (api::object_meta(doc).name().empty())
+    edit_metadata(doc).set_name(call.core.env.random->uuid());
+  return {};
+}
+
 Result<void> pv_create(Call& call, Value& doc) {
   api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(call.core.now());
   return {};
@@ -114,10 +120,10 @@ void pv_status(Call& call, Value& doc, const Value& old) {
   api::edit<corev1::PersistentVolume>(doc).status().set_last_phase_transition_time(time);
 }
 
-void pvc_before_admission(Call& call, Value& doc, const Value* old) {
+void pvc_before_admission(Call&, Value& doc, const Value* old) {
   using Claim = corev1::PersistentVolumeClaim;
   if (old && Claim(doc).spec() == Claim(*old).spec()) return;
-  normalize_data_source(call, api::edit<Claim>(doc).spec());
+  normalize_data_source(api::edit<Claim>(doc).spec());
 }
 
 // A local APIService is available immediately.
@@ -157,9 +163,19 @@ void csr_status(Call& call, Value& doc, const Value& old) {
     status.set_certificate(api::omit_empty(CertificateSigningRequest(old).status().certificate()));
   }
   const std::string now = call.core.now();
+  const auto before = CertificateSigningRequest(old).status();
   for (const auto condition : status.conditions().items()) {
+    const std::string type = condition.view().type();
+    const auto previous = api::find_condition(before, type);
+    // A signer cannot change a decision, even if it sends it in another form.
+    if (call.target.subresource == "status" && previous.is_set() &&
+        (type == "Approved" || type == "Denied"))
+      condition.json() = previous.json();
     if (condition.view().last_update_time().empty()) condition.set_last_update_time(now);
-    if (condition.view().last_transition_time().empty()) condition.set_last_transition_time(now);
+    if (!condition.view().last_transition_time().empty()) continue;
+    const bool same = previous.is_set() && previous.status() == condition.view().status() &&
+                      !previous.last_transition_time().empty();
+    condition.set_last_transition_time(same ? std::string(previous.last_transition_time()) : now);
   }
 }
 
@@ -202,9 +218,14 @@ void set_template_generation(Value& doc, std::int64_t generation) {
   edit_metadata(doc).annotations().set(kTemplateGeneration, fmt::to_string(generation));
 }
 
-Result<void> daemon_set_create(Call&, Value& doc) {
+void default_template_generation(Value& doc) {
   if (!api::object_meta(doc).annotations().contains(kTemplateGeneration))
-    set_template_generation(doc, 1);
+    set_template_generation(doc, 0);
+}
+
+Result<void> daemon_set_create(Call&, Value& doc) {
+  const auto& text = api::object_meta(doc).annotations()[kTemplateGeneration];
+  if (parse_integer<std::int64_t>(text).value_or(0) < 1) set_template_generation(doc, 1);
   return {};
 }
 
@@ -274,7 +295,6 @@ void add_core(StrategyTable& rows) {
   Strategy& pod = with_generation(rows, "", "pods");
   pod.returns_deleted = true;
   pod.on_create = pods::on_create;
-  pod.on_update = pods::on_update;
   pod.on_status = pods::on_status;
   pod.before_admission = pods::before_admission;
   pod.grace_period = pods::grace_period;
@@ -290,6 +310,7 @@ void add_core(StrategyTable& rows) {
   ns.on_update = namespace_update;
   ns.check_delete = check_namespace_delete;
   ns.deletes_contents_first = true;
+  ns.returns_deleted = true;
 
   Strategy& node = row(rows, "", "nodes");
   node.keeps_status = true;
@@ -322,7 +343,7 @@ void add_core(StrategyTable& rows) {
   Strategy& pod_template = with_generation(rows, "", "podtemplates");
   pod_template.returns_deleted = true;
   created_on_update(rows, "", "endpoints");
-  created_on_update(rows, "", "limitranges");
+  created_on_update(rows, "", "limitranges").on_create = limit_range_create;
 }
 
 void add_workloads(StrategyTable& rows) {
@@ -336,6 +357,7 @@ void add_workloads(StrategyTable& rows) {
   with_generation(rows, "apps", "replicasets", R"({"replicas":0})");
   with_generation(rows, "apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})");
   Strategy& daemon_set = with_generation(rows, "apps", "daemonsets", kDaemonSetStatus);
+  daemon_set.before_tracking = default_template_generation;
   daemon_set.on_create = daemon_set_create;
   daemon_set.on_update = daemon_set_update;
   Strategy& job = with_generation(rows, "batch", "jobs", "{}");
@@ -356,6 +378,7 @@ void add_workloads(StrategyTable& rows) {
 
 void add_others(StrategyTable& rows) {
   created_on_update(rows, "coordination.k8s.io", "leases");
+  created_on_update(rows, "node.k8s.io", "runtimeclasses");
   for (const std::string_view plural :
        {"roles", "rolebindings", "clusterroles", "clusterrolebindings"}) {
     created_on_update(rows, "rbac.authorization.k8s.io", plural);
@@ -370,9 +393,12 @@ void add_others(StrategyTable& rows) {
   attributes.returns_deleted = true;
   Strategy& policy = with_generation(rows, "networking.k8s.io", "networkpolicies");
   policy.validate = warn_if_not_enforced;
+  policy.counts_empty_fields = true;
   with_status(rows, "networking.k8s.io", "servicecidrs", "{}");
-  with_generation(rows, "admissionregistration.k8s.io", "mutatingwebhookconfigurations");
-  with_generation(rows, "admissionregistration.k8s.io", "validatingwebhookconfigurations");
+  for (const std::string_view plural :
+       {"mutatingwebhookconfigurations", "validatingwebhookconfigurations"}) {
+    with_generation(rows, "admissionregistration.k8s.io", plural).counts_empty_fields = true;
+  }
   with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicies", "{}");
   with_generation(rows, "admissionregistration.k8s.io", "validatingadmissionpolicybindings");
   with_generation(rows, "admissionregistration.k8s.io", "mutatingadmissionpolicies");

@@ -17,7 +17,10 @@ using Write = Registry::Write;
 
 struct Plan {
   std::size_t work_bytes = 0;  // size_of_work()
+  // The store has refused an earlier attempt for its size, so this one leaves out what it can.
+  bool was_too_large = false;
 
+  bool admitted = false;  // the write continues one that has passed admission
   // Only for a custom object.
   ItemPtr stored;  // `replaces` as the store has it
   Conversions conversions;
@@ -42,6 +45,7 @@ struct Plan {
   std::optional<std::string> name_suffix;
   // The new object had no labels before defaulting.
   bool unlabeled = false;
+  bool has_empty_field = false;  // see Strategy::counts_empty_fields
   bool dry_run = false;
   // A create names a resourceVersion. As upstream, that is rejected after admission.
   bool creates_with_version = false;
@@ -55,6 +59,9 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
+  // If set, `op` is a step of a pod's deletion that upstream's watchers see by itself. Once it is
+  // committed, the pod is deleted again with these options.
+  std::optional<DeleteOptions> continuation;
   ValidationProgress validation;
   Dependencies dependencies;
 };
@@ -144,6 +151,9 @@ Result<void> replace(Call& call, Plan& plan);
 // Fails if `doc` names another resourceVersion or UID than `old` has.
 Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
                                         const Value& old);
+// Fails with conflict unless the object is the one that `options` name.
+Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& options,
+                                        api::metav1::ObjectMeta metadata);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);
@@ -153,7 +163,8 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
                  std::string_view spec = {});
 // An internal update of `item` to `doc`, which assigns no field ownership.
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
-store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
+// Watchers see `item` as it is, with the revision of its removal.
+store::Op erase_op(const api::Resource& resource, const store::Item& item);
 
 // Returns {"kind":"Status","status":"Success"}, for subresources without another response.
 ItemPtr success_status(const Target& target, const ItemPtr& item);
