@@ -192,8 +192,11 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
   const auto current = core->store.get(item->key);
   const bool gone =
       current ? (*current)->created != item->created : current.error().code == Code::not_found;
-  if (!gone) co_return deleted.error();
-  co_return co_await write_result(core, target, plan, std::move(item));
+  if (gone) co_return co_await write_result(core, target, plan, std::move(item));
+  // The first step is stored, so the error must not say that nothing was written.
+  Error error = deleted.error();
+  if (error.code == Code::unavailable) error.message = "the deletion has begun, but did not finish";
+  co_return error;
 }
 
 // As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
