@@ -105,7 +105,7 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
   } else {
     result = co_await handlers_.non_resource.serve(&c);
   }
-  http::Response response = result ? std::move(*result) : status_response(result.error());
+  http::Response response = result ? std::move(*result) : error_response(c, result.error());
   // A failed request may name any resource, and its response is not a list.
   if (result && c.info.verb == "list") {
     flow_control_.record_list(c.info.resource, http::total_size(response.body));

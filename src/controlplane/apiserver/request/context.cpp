@@ -2,6 +2,8 @@
 
 #include <set>
 
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/log.hpp"
 
@@ -102,8 +104,17 @@ void finish_response(Context& c, http::Response& response) {
   log_response(c, response);
 }
 
+http::Response error_response(const Context& c, const Error& error) {
+  http::Response response = status_response(error);
+  if (const auto form = negotiate(c.request); form && form->encoding == Encoding::yaml) {
+    response.body = encode_as(*form, std::move(response.body));
+    response.headers.set("Content-Type", std::string(form->content_type()));
+  }
+  return response;
+}
+
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {
-  http::Response rejection = status_response(reason);
+  http::Response rejection = error_response(*c, reason);
   // On a new connection, a load balancer can choose a server that is able to serve the watch.
   if (reason.code == Code::unavailable && c->info.verb == "watch") {
     rejection.headers.add("Connection", "close");

@@ -48,7 +48,10 @@ Attributes attributes_of(const Context& c);
 // before the response header is sent.
 void finish_response(Context& c, http::Response& response);
 
-// Responds with `reason` as a Status.
+// Returns `error` as a Status: in YAML if the request prefers that, and otherwise in JSON.
+http::Response error_response(const Context& c, const Error& error);
+
+// Responds with error_response().
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason);
 
 }  // namespace skiff::apiserver
