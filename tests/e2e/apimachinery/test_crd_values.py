@@ -164,6 +164,18 @@ def test_an_error_says_that_rules_were_skipped(admin):
     assert "<nil>: Invalid value: null: some validation rules were not checked" in refusal["message"]
 
 
+def test_transition_rules_also_apply_to_an_update_without_changes(admin):
+    count = {**INTEGER, "x-kubernetes-validations": [{"rule": "self > oldSelf"}]}
+    establish(admin, crd("Counter", crd_version(object_schema(count=count))))
+    admin.create(manifest("Counter", "a", "example.com/v1", count=1))
+    admin.expect(422, "PATCH", admin.path("Counter", "a"), {"count": 1})
+
+
+def test_another_kind_is_invalid_and_errors_can_be_yaml(admin, check):
+    refusal = admin.expect(422, "POST", PATH, manifest("Other", "a", "example.com/v1"), {"Accept": "application/yaml"})
+    assert b"\nreason: Invalid\n" in refusal and b"must be Value" in refusal
+
+
 CELLS = {
     r".spec['a\.b']": "dotted",
     ".spec['a.b']": "nested",

@@ -76,6 +76,11 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
     if (text == expected) continue;
     if (merged && !ignored && !required && text.empty() && expected == api_version)
       return bad_request("a patch must not remove apiVersion");
+    if (required && expected == kind && !text.empty() && (merged || !patch)) {
+      api::FieldErrors problems;
+      problems.invalid("kind", text, fmt::format("must be {}", kind));
+      return problems.to_error(target.resource->group, text, api::object_meta(doc).name());
+    }
     std::string reason;
     if (!given.is_string() && !given.is_null()) {
       reason = fmt::format("{} must be a string", field);

@@ -131,8 +131,9 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (respond_if_unchanged(call, old, plan)) {
+    if (call.resource.custom) return check_document(call, doc, &old);  // for its transition rules
     // The stored object is valid, but a client gets its warnings again.
-    if (call.context.warnings && !call.resource.custom) (void)check_document(call, doc, &old);
+    if (call.context.warnings) (void)check_document(call, doc, &old);
     return {};
   }
   SKIFF_CHECK(check_document(call, doc, &old));
@@ -237,7 +238,8 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   }
   drop_disabled_fields(call, doc, &old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (respond_if_unchanged(call, old, plan)) return {};
+  if (respond_if_unchanged(call, old, plan))
+    return call.resource.custom ? check_document(call, doc, &old) : Result<void>();
   SKIFF_CHECK(check_document(call, doc, &old));
   if (const auto qos = api::qos_class(doc); sub == "resize" && qos != api::qos_class(old)) {
     api::FieldErrors problems;
