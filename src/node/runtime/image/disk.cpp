@@ -80,7 +80,37 @@ bool is_digest_name(const std::string& name) {
   return !sha256_digest_hex("sha256:" + name).empty();
 }
 
-// Code::conflict if a newer version wrote it.
+// Whether a process that can set owners has unpacked the layer, and this one cannot. It would see
+// other owners, and must not replace the layer with a worse one.
+bool has_unknown_owners(const std::string& layer) {
+  if (can_set_owners()) return false;
+  bool found = false;
+  for_each_entry(layer, [&, user = ::geteuid(), group = ::getegid()](auto&, const struct stat& st) {
+    found = found || st.st_uid != user || st.st_gid != group;
+  });
+  return found;
+}
+
+bool needs_owners(const std::string& layer) {
+  return has_layer_flag(layer, kLostOwnersFlag) && can_set_owners();
+}
+
+Result<void> sync_file_system(const std::string& path) {
+  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!fd || ::syncfs(fd.get()) != 0) return errno_error(errno, "failed to write the image store");
+  return {};
+}
+
+}  // namespace
+
+bool may_be_mounted(std::string_view name) { return name.starts_with(replaced_prefix()); }
+
+bool can_set_owners() {
+  // Each line has two IDs and the length of a range (user_namespaces(7)).
+  const auto map = split_nonempty<std::string>(files::read_or_empty("/proc/self/uid_map"), " \n");
+  return ::geteuid() == 0 && !(map.size() == 3 && map[2] == "1");
+}
+
 Result<ImageIndex> read_index_file(const std::string& path) {
   SKIFF_TRY(const std::string json, files::read(path, kMaxStoreFileBytes));
   SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
@@ -92,8 +122,6 @@ Result<ImageIndex> read_index_file(const std::string& path) {
   }
   return index;
 }
-
-}  // namespace
 
 void remove_tree(const std::string& path) noexcept {
   if (const Result<void> removed = sys::remove_tree(path); !removed) {
@@ -149,11 +177,13 @@ Result<ImageIndex> ImageDisk::read_index() const {
 }
 
 void ImageDisk::adopt_unlisted(ImageIndex& index) const {
-  for (const auto& id : files::list_or_empty(root_ + "/layers")) {
-    if (is_digest_name(id)) index.layers.try_emplace(id, read_layer_record(record_path(id)).size);
+  const std::vector<std::string> blobs = files::list_or_empty(root_ + "/blobs/sha256");
+  if (cache_ && blobs.empty()) return;  // a new store
+  for (const auto& id : files::list_or_empty(layer_root() + "/layers")) {
+    if (is_digest_name(id)) index.layers.try_emplace(id, layer_size(id));
   }
   const auto present = [&](const std::string& id) { return index.layers.contains(id); };
-  for (const auto& hex : files::list_or_empty(root_ + "/blobs/sha256")) {
+  for (const auto& hex : blobs) {
     const auto text = read_blob(hex);
     if (!text || index.images.contains("sha256:" + hex)) continue;
     const auto config = parse_config(*text);
@@ -170,6 +200,7 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
     record.access = ImageAccess::only({});  // it may be private
     index.add(std::move(record));
   }
+  if (cache_) index.drop_unused_layers({});  // those of other stores
 }
 
 Result<void> ImageDisk::write_index(const std::string& json) const {
@@ -194,20 +225,36 @@ Result<std::string> ImageDisk::read_blob(const std::string& hex) const {
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
-  if (const auto old = files::read(blob_path(hex), kMaxStoreFileBytes); old && *old == content)
+  if (const auto old = files::read(blob_path(hex), kMaxStoreFileBytes); old && *old == content) {
+    ::utimensat(AT_FDCWD, blob_path(hex).c_str(), nullptr, 0);  // see StoredImage::added
     return {};
+  }
   return files::write_private(blob_path(hex), content);
 }
 
 bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
   const LayerRecord record = read_layer_record(record_path(id));
-  return ::access(layer_path(id).c_str(), F_OK) == 0 &&
-         layer_checksum(layer_path(id), check) ==
-             (check == LayerCheck::content ? record.content : record.metadata);
+  const std::string path = layer_path(id);
+  if (::access(path.c_str(), F_OK) != 0 || needs_owners(path)) return false;
+  return layer_checksum(path, check) ==
+             (check == LayerCheck::content ? record.content : record.metadata) ||
+         (cache_ && has_unknown_owners(path));
+}
+
+bool ImageDisk::has_lost_owners(const std::string& id) const {
+  return has_layer_flag(layer_path(id), kLostOwnersFlag);
+}
+
+std::uint64_t ImageDisk::layer_size(const std::string& id) const {
+  return read_layer_record(record_path(id)).size;
+}
+
+void ImageDisk::record_use(const std::string& id) const {
+  ::utimensat(AT_FDCWD, record_path(id).c_str(), nullptr, 0);
 }
 
 Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill) const {
-  std::string jail = root_ + "/ingest/unpack-XXXXXX";
+  std::string jail = layer_root() + "/ingest/unpack-XXXXXX";
   if (::mkdtemp(jail.data()) == nullptr) return errno_error(errno, "failed to create " + jail);
   const auto create = [&]() -> Result<NewLayer> {
     const std::string staging = jail + kJailedLayer;
@@ -215,6 +262,10 @@ Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill
       return errno_error(errno, "failed to create " + staging);
     }
     SKIFF_TRY(const std::uint64_t size, fill(jail));
+    if (needs_owners(staging)) {  // they are outside the mapped range, so a repetition is no better
+      const UniqueFd root(::open(staging.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+      clear_layer_flag(root.get(), kLostOwnersFlag);
+    }
     const NewLayer layer{id, size};
     SKIFF_CHECK(commit_layer(staging, layer));
     return layer;
@@ -240,14 +291,24 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
     if (::rename(from.c_str(), to.c_str()) == 0 || errno == EEXIST || errno == ENOTEMPTY) return {};
     return errno_error(errno, "failed to store " + to);
   };
-  SKIFF_CHECK(move(new_record, record_path(layer.diff_id)));
-  if (::access(target.c_str(), F_OK) == 0) {
-    if (layer_checksum(target, LayerCheck::content) == content) return {};
+  struct stat old {};
+  const bool exists = ::stat(target.c_str(), &old) == 0;
+  if (exists && cache_ && has_unknown_owners(target)) return {};
+  const bool is_same =
+      exists && !needs_owners(target) && layer_checksum(target, LayerCheck::content) == content;
+  // Other stores use a layer as soon as it is in the cache, also after a power cut.
+  if (cache_ && !is_same) SKIFF_CHECK(sync_file_system(staging));
+  if (!is_same || files::read_or_empty(record_path(layer.diff_id)) != record) {
+    SKIFF_CHECK(move(new_record, record_path(layer.diff_id)));
+  }
+  if (is_same) return {};
+  if (exists) {
     log::warn("runtime", "replacing a damaged image layer; restart the containers that use it",
               {{"layer", layer.diff_id}});
-    const std::string replaced = root_ + "/ingest/" + replaced_prefix() + layer.diff_id;
-    remove_tree(replaced);
-    SKIFF_CHECK(move(target, replaced));
+    const std::string replaced = fmt::format("{}/ingest/{}{}-{}", layer_root(), replaced_prefix(),
+                                             layer.diff_id, old.st_ino);
+    // Another process may have been faster.
+    SKIFF_CHECK(ignore_error(Code::not_found, move(target, replaced)));
   }
   return move(staging, target);
 }
@@ -277,7 +338,11 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  return unpack(read_from(fd.get()), diff_id, digest, limits);
+  const ByteSource source = [&, read = read_from(fd.get())] {
+    if (cache_) cache_->report_progress(digest);
+    return read();
+  };
+  return unpack(source, diff_id, digest, limits);
 }
 
 std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {
@@ -323,16 +388,17 @@ Result<std::vector<std::string>> ImageDisk::generate_layers(
 }
 
 Result<void> ImageDisk::sync() const {
-  const UniqueFd root(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!root || ::syncfs(root.get()) != 0)
-    return errno_error(errno, "failed to write the image store");
-  return {};
+  if (!cache_) return sync_file_system(root_);
+  // commit_layer() has flushed the content, and flushing other programs' data can take long.
+  SKIFF_CHECK(files::sync_parent_directory(record_path("")));
+  return files::sync_parent_directory(layer_path(""));
 }
 
 void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
                                 CompressedLayerRetention retention) const {
   struct statvfs disk {};
-  const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
+  // Peers that have the same cache need none.
+  const bool has_space = !cache_ && ::statvfs(root_.c_str(), &disk) == 0 &&
                          disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
   if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
     ::unlink(path.c_str());
@@ -383,16 +449,16 @@ std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& laye
   for (const auto& name : files::list_or_empty(root_ + "/layers")) {
     if (kept_layers.contains(name)) continue;
     log::info("runtime", "removing a layer that the image index does not list", {{"layer", name}});
-    orphans.push_back(layer_path(name));
+    orphans.push_back(root_ + "/layers/" + name);
   }
   for (const auto& name : files::list_or_empty(root_ + "/checksums")) {
-    if (!kept_layers.contains(name)) orphans.push_back(record_path(name));
+    if (!kept_layers.contains(name)) orphans.push_back(root_ + "/checksums/" + name);
   }
   for (const auto& name : files::list_or_empty(root_ + "/blobs/sha256")) {
     if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
   }
   for (const auto& name : files::list_or_empty(root_ + "/ingest")) {
-    if (name.starts_with(replaced_prefix())) continue;
+    if (may_be_mounted(name)) continue;
     const std::string path = root_ + "/ingest/" + name;
     struct stat s {};
     const bool old = ::stat(path.c_str(), &s) != 0 || s.st_mtime < oldest;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -11,6 +12,7 @@
 #include "image/index.hpp"
 #include "image/layer.hpp"
 #include "skiff/lib/base/result.hpp"
+#include "skiff/node/runtime/image_cache.hpp"
 
 namespace skiff::runtime {
 
@@ -28,10 +30,18 @@ struct CompressedLayerRetention {
 class ImageDisk {
  public:
   ImageDisk() = default;
-  // `confined`: see ImageOptions::confine_unpacking.
-  ImageDisk(std::string root, bool confined) : root_(std::move(root)), confined_(confined) {}
+  // `confined`: see ImageOptions::confine_unpacking. `cache`: see LocalNodeSettings.
+  ImageDisk(std::string root, bool confined, const std::string& cache = "")
+      : root_(std::move(root)), confined_(confined) {
+    if (!cache.empty()) cache_.emplace(cache);
+  }
 
-  std::string layer_path(const std::string& diff_id) const { return root_ + "/layers/" + diff_id; }
+  // With a cache, the caller must hold() it to create layers, and to use those that its index does
+  // not list. Only the cache's owner removes them.
+  const std::optional<ImageCache>& cache() const noexcept { return cache_; }
+
+  std::string layer_path(const std::string& id) const { return layer_root() + "/layers/" + id; }
+  std::string record_path(const std::string& id) const { return layer_root() + "/checksums/" + id; }
   std::string blob_path(const std::string& hex) const { return root_ + "/blobs/sha256/" + hex; }
   std::string part_path(const std::string& hex) const { return root_ + "/ingest/" + hex + ".part"; }
   std::string compressed_path(const LayerDigests& layer) const {
@@ -60,8 +70,12 @@ class ImageDisk {
   // Creates the generated layers (layer_stack.hpp) that an image with these unpacked layers needs.
   // Returns the IDs of all its layers, lowest first.
   Result<std::vector<std::string>> generate_layers(const std::vector<std::string>& diff_ids) const;
-  // Whether the layer still matches the checksum that was recorded when it was unpacked.
+  // Whether the layer still matches the checksum that was recorded when it was unpacked, and
+  // unpacking it again would give its files no better owners.
   bool is_intact(const std::string& id, LayerCheck check) const;
+  bool has_lost_owners(const std::string& id) const;  // see kLostOwnersFlag
+  std::uint64_t layer_size(const std::string& id) const;
+  void record_use(const std::string& id) const;  // as the modification time of record_path()
   // Makes everything written so far durable.
   Result<void> sync() const;
 
@@ -91,7 +105,7 @@ class ImageDisk {
   Result<int> spool(int fd) const;
 
  private:
-  std::string record_path(const std::string& id) const { return root_ + "/checksums/" + id; }
+  const std::string& layer_root() const noexcept { return cache_ ? cache_->root() : root_; }
   // Creates the layer `id` from what `fill` puts into JAIL + kJailedLayer. It is given JAIL, and
   // returns the bytes of file content.
   using Fill = std::function<Result<std::uint64_t>(const std::string& jail)>;
@@ -102,7 +116,18 @@ class ImageDisk {
 
   std::string root_;
   bool confined_ = true;
+  std::optional<ImageCache> cache_;
 };
+
+// Code::conflict if a newer version wrote it.
+Result<ImageIndex> read_index_file(const std::string& path);
+
+// Whether this entry of ingest/ is a replaced layer that running containers may still use.
+bool may_be_mounted(std::string_view name);
+
+// Whether this process can give files to other users. Root in a user namespace cannot if only one
+// ID is mapped.
+bool can_set_owners();
 
 // The IDs that the generated layers of an image with these layers would have: one for the hard
 // links of each layer, and last the one for inherited directories.

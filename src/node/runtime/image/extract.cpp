@@ -61,9 +61,13 @@ bool allowed_xattr(std::string_view name) {
 
 // Owners and attributes that need more privilege or another file system are left out: the file
 // works without them. Never follows a symlink (CVE-2021-32760).
-Result<void> set_meta(int directory, const std::string& name, mode_t type, const FileMeta& meta) {
+Result<void> set_meta(const UniqueFd& root, int directory, const std::string& name, mode_t type,
+                      const FileMeta& meta) {
   // The owner comes first, because changing it clears set-user-ID and capabilities.
-  (void)!::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW);
+  if (::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0 &&
+      (meta.uid != 0 || meta.gid != 0)) {
+    set_layer_flag(root.get(), kLostOwnersFlag);
+  }
   if (!meta.xattrs.empty() && (S_ISREG(type) || S_ISDIR(type))) {
     const UniqueFd fd(::openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
     for (const auto& [key, value] : meta.xattrs) {
@@ -182,7 +186,7 @@ Result<void> Extractor::add_directory(const std::string& path, const FileMeta& m
     SKIFF_CHECK(make_subdirectory(at.directory, at.name));
   }
   directories_.push_back({resolved_parent_ + "/" + at.name, meta.mode & 07777U, meta.modified});
-  return set_meta(at.directory, at.name, S_IFDIR, meta);
+  return set_meta(root_, at.directory, at.name, S_IFDIR, meta);
 }
 
 Result<void> Extractor::add_file(const std::string& path, const FileMeta& meta,
@@ -193,7 +197,7 @@ Result<void> Extractor::add_file(const std::string& path, const FileMeta& meta,
   if (!fd) return unpack_error("creating it", path);
   SKIFF_CHECK(write(fd.get()));
   if (::close(fd.release()) != 0) return unpack_error("closing it", path);
-  return set_meta(at.directory, at.name, S_IFREG, meta);
+  return set_meta(root_, at.directory, at.name, S_IFREG, meta);
 }
 
 Result<void> Extractor::add_symlink(const std::string& path, const std::string& target,
@@ -203,7 +207,7 @@ Result<void> Extractor::add_symlink(const std::string& path, const std::string& 
     return unpack_error("creating the link", path);
   }
   parent_path_.reset();
-  return set_meta(at.directory, at.name, S_IFLNK, meta);
+  return set_meta(root_, at.directory, at.name, S_IFLNK, meta);
 }
 
 Result<void> Extractor::add_hard_link(const std::string& path, const std::string& target,
@@ -223,7 +227,7 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
     return unpack_error("linking to " + target, path);
   }
   if (S_ISLNK(st.st_mode)) parent_path_.reset();
-  return set_meta(at.directory, at.name, st.st_mode, meta);
+  return set_meta(root_, at.directory, at.name, st.st_mode, meta);
 }
 
 Result<void> Extractor::add_lower_link(const std::string& path, const std::string& target) {
@@ -248,14 +252,14 @@ Result<void> Extractor::add_fifo(const std::string& path, const FileMeta& meta) 
   if (::mknodat(at.directory, at.name.c_str(), S_IFIFO, 0) != 0) {
     return unpack_error("creating the pipe", path);
   }
-  return set_meta(at.directory, at.name, S_IFIFO, meta);
+  return set_meta(root_, at.directory, at.name, S_IFIFO, meta);
 }
 
 Result<void> Extractor::add_device(const std::string& path, dev_t device, const FileMeta& meta) {
   SKIFF_TRY(const Entry at, replace(path));
   if (std::ranges::count(harmless_devices(), device) == 0) return {};
   if (::mknodat(at.directory, at.name.c_str(), S_IFCHR, device) == 0) {
-    return set_meta(at.directory, at.name, S_IFCHR, meta);
+    return set_meta(root_, at.directory, at.name, S_IFCHR, meta);
   }
   if (errno == EPERM) return {};
   return unpack_error("creating the device", path);

@@ -122,8 +122,10 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     pending_images.push_back(
         {image.config, image.manifest, image.parsed, tags, {}, digest_names(image, tags)});
   }
+  SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
   const auto lease = co_await lease_layers(all_layers);
   co_await verify_layers(all_layers, LayerCheck::content);
+  co_await adopt_cached(all_layers, LayerCheck::content, std::nullopt);
   std::map<std::string, std::string> wanted;  // entry name to diff id
   for (std::size_t i = 0; i < all_layers.size(); ++i) {
     if (is_missing(all_layers[i])) wanted.emplace(entry_names[i], all_layers[i]);

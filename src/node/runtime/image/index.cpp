@@ -66,6 +66,7 @@ static void json_fields(api::JsonFields& f, ImageRecord& r) {
   f("digests", r.digests);
   f.omit_empty("importedDigests", r.imported_digests);
   f.omit_empty("replaced", r.replaced);
+  f.omit_empty("lostOwners", r.lost_owners);
   f("layers", r.layers);
   f.omit_empty("manifest", r.manifest);
   f("config", r.config);
@@ -172,6 +173,7 @@ void ImageIndex::add(ImageRecord record) {
   auto [it, inserted] = images.try_emplace(id, record);
   if (!inserted) {
     it->second.replaced = false;
+    it->second.lost_owners = record.lost_owners;
     it->second.layers = record.layers;
     it->second.config = record.config;
     if (it->second.manifest.empty()) it->second.manifest = record.manifest;

@@ -23,7 +23,8 @@ struct ImageRecord {
   // entry in `digests` to mean that the image can be pulled again.
   std::set<std::string> imported_digests;
   ImageAccess access = {};
-  bool replaced = false;  // as in Image
+  bool replaced = false;     // as in Image
+  bool lost_owners = false;  // a layer had kLostOwnersFlag when the image was added
 
   // The tag of this image that `text` matches; "" if `text` is a digest or an ID.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;

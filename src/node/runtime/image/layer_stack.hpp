@@ -27,6 +27,8 @@ inline constexpr std::string_view kImplicitFlag = "skiff-implicit";
 // On a regular file: it stands for a hard link to a lower layer's file, whose path it contains.
 // On a layer's root: the layer has such files.
 inline constexpr std::string_view kLowerLinkFlag = "skiff-link";
+// On a layer's root: some files belong to the user who unpacked them instead of their owners.
+inline constexpr std::string_view kLostOwnersFlag = "skiff-lost-owners";
 bool set_layer_flag(int fd, std::string_view flag);  // sets errno on failure
 void clear_layer_flag(int directory, std::string_view flag);
 bool has_layer_flag(const std::string& directory, std::string_view flag);

@@ -86,8 +86,11 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       co_return invalid(fmt::format("received more than the expected {} bytes", layer.size));
     }
     const bool overwrite = std::exchange(truncate, false);
-    auto written = co_await fetch->state->env.blocking->run(
-        [path, data = std::move(data), overwrite] { return write_chunk(path, data, overwrite); });
+    auto written = co_await fetch->state->env.blocking->run([&] {
+      const auto& cache = fetch->state->disk.cache();
+      if (cache) cache->report_progress(sha256_digest_hex(layer.digest));
+      return write_chunk(path, data, overwrite);
+    });
     if (!written) co_return written.error();
     fetch->record_progress(layer.digest, downloaded_bytes);
     // Keep the partial download, so that the next attempt can resume it.
@@ -184,7 +187,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto& state = *fetch->state;
   const LayerDigests digests{diff_id, sha256_digest_hex(layer.digest)};
   const std::string path = state.disk.part_path(digests.digest);
-  if (state.peers) {
+  if (state.peers && !state.disk.cache()) {
     auto got = co_await download_from_peers(fetch, layer, digests, path);
     if (got) {
       auto unpacked_layer = co_await unpack_download(fetch, digests, path);
@@ -204,6 +207,24 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   co_return co_await unpack_download(fetch, digests, path);
 }
 
+// Fetches the layer unless another pull, of this or another process, has done so meanwhile.
+Task<Result<void>> provide_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
+                                 std::string diff_id) {
+  auto& state = *fetch->state;
+  SKIFF_CO_TRY(const UniqueFd claim,
+               co_await state.claim_download(sha256_digest_hex(layer.digest)));
+  co_await state.adopt_cached({diff_id}, fetch->pull->check, fetch->origin);
+  if (!state.must_fetch(diff_id, fetch->origin)) {
+    fetch->record_progress(layer.digest, layer.size);
+    co_return Result<void>{};
+  }
+  SKIFF_CO_TRY(const NewLayer unpacked, co_await fetch_layer(fetch, layer, diff_id));
+  state.record_unpacked(unpacked);
+  state.origins[diff_id] = fetch->origin;
+  co_await state.share_layer(fetch->repository, diff_id);
+  co_return Result<void>{};
+}
+
 // One of the tasks: takes the next layer until none is left or one has failed.
 Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
   while (!fetch->error && fetch->next < fetch->pending_layers.size()) {
@@ -211,18 +232,9 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     auto& state = *fetch->state;
     // Pulls that share a layer share its part file, so only one at a time may download it.
     const KeyedMutex::Lock lock = co_await state.downloads.lock(layer.digest);
-    if (!state.must_fetch(diff_id, fetch->origin)) {
-      fetch->record_progress(layer.digest, layer.size);
-      continue;
-    }
-    auto got =
-        co_await contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
-    if (got) {
-      state.record_unpacked(*got);
-      state.origins[diff_id] = fetch->origin;
-    } else if (!fetch->error) {
-      fetch->error = annotate(got.error(), "layer " + layer.digest);
-    }
+    const Result<void> got =
+        co_await contain(state.env, "runtime", layer.digest, provide_layer(fetch, layer, diff_id));
+    if (!got && !fetch->error) fetch->error = annotate(got.error(), "layer " + layer.digest);
   }
   --fetch->running;
   fetch->progress.notify_all();
@@ -263,13 +275,17 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
   }
   // Any request can be the first that needs a credential.
-  const auto reader = [&] { return LayerOrigin{ref.name(), repository->access()}; };
+  const auto reader = [&] {
+    return LayerOrigin{ref.name(), repository->access(), repository->source()};
+  };
+  SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
   SKIFF_CO_TRY(auto manifest, co_await platform_manifest(repository, *resolved, reader()));
   SKIFF_CO_TRY(auto config, co_await configuration(repository, manifest.config_digest, reader()));
   SKIFF_CO_TRY(auto config_document, parse_config(config));
   const std::vector<std::string>& diff_ids = config_document.diff_ids;
   const auto lease = co_await lease_layers(diff_ids);
   co_await verify_layers(diff_ids, pull->check);
+  co_await adopt_cached(diff_ids, pull->check, reader());
   const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader()); };
   // Only the manifest tells where to get a layer.
   if (!manifest.source.document && std::ranges::any_of(diff_ids, is_needed)) {

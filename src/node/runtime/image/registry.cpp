@@ -170,6 +170,10 @@ ImageAccess Repository::access() const {
   return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
 }
 
+bool Repository::is_anonymous() const {
+  return (authorization_.empty() || auths_.empty()) && settings_.cert_file.empty();
+}
+
 Task<Result<Repository::Response>> Repository::send(http::Method method, std::string url,
                                                     http::Headers headers) {
   http::ClientRequest request;

@@ -59,6 +59,9 @@ class Repository {
                                                                      std::uint64_t offset);
   // Who else could have made the requests so far: everyone, unless they used an owner's credential.
   ImageAccess access() const;
+  // Whether the requests so far used no credential at all, not even the node's.
+  bool is_anonymous() const;
+  std::string source() const { return ref_.name(); }  // for a mirror, the name there
 
  private:
   struct Response {

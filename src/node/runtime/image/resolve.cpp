@@ -33,7 +33,7 @@ Task<Result<ImageManifest>> ImageStore::State::platform_manifest(
           co_return ImageManifest{manifest, id, {}};
         }
       }
-      SKIFF_CO_TRY(manifest, co_await repository->manifest(manifest.digest));
+      SKIFF_CO_TRY(manifest, co_await cached_manifest(repository, manifest.digest));
     }
     SKIFF_CO_TRY(auto parsed, parse_manifest(*manifest.document));
     if (!parsed.index) {

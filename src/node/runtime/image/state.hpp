@@ -36,7 +36,10 @@ struct PendingImage {
 struct LayerOrigin {
   std::string repository;  // with its registry
   ImageAccess access;
+  std::string source = {};  // Repository::source()
 };
+// Stands for all sources that ask for no credential.
+inline constexpr const char* kPublicSource = "an open registry";
 
 // The manifest for the node's platform. For an image that the node has, `source` may be only the
 // digest that identified it, and `layers` is then empty.
@@ -117,6 +120,20 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
   void record_unpacked(const NewLayer& layer);
 
+  // Without an ImageCache, these do nothing. All but the first require its result to be kept.
+  Task<Result<UniqueFd>> hold_cache();
+  // Takes the cached layers that `reader` would have to fetch, and is known to have access to.
+  // Without a reader, as for an import, it takes all that are missing.
+  Task<void> adopt_cached(std::vector<std::string> diff_ids, LayerCheck check,
+                          std::optional<LayerOrigin> reader);
+  // Waits while another process gets on with this download. The others wait for the result.
+  Task<Result<UniqueFd>> claim_download(std::string digest);
+  // Records for adopt_cached() that `repository` has sent the layer.
+  Task<void> share_layer(std::shared_ptr<Repository> repository, std::string diff_id);
+  // Like Repository::manifest(), which it calls unless that repository has sent it before.
+  Task<Result<Repository::Manifest>> cached_manifest(std::shared_ptr<Repository> repository,
+                                                     std::string digest);
+
   Task<Result<std::vector<Image>>> import_fd(int fd, std::string name);
   Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
   Task<void> run_pull(std::string key, Keyring keyring);
@@ -142,6 +159,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   ImageDisk disk;
   TaskGroup group;
   bool opened = false;
+  bool sets_owners = false;  // can_set_owners()
   ImageIndex index;
   LocalNodeSettings local_node;
   SharedImages shared;

@@ -80,7 +80,8 @@ void ImageStore::State::record_unpacked(const NewLayer& layer) {
 }
 
 Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) const {
-  const ImageDisk owner_disk = is_shared ? ImageDisk(local_node.shared_store, true) : disk;
+  const ImageDisk owner_disk =
+      is_shared ? ImageDisk(local_node.shared_store, true, local_node.cache) : disk;
   const auto& sizes = is_shared ? shared.index.layers : index.layers;
   Image image;
   image.id = record.id;
@@ -123,7 +124,8 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
   const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
   const auto lease = co_await lease_layers(generated);
-  auto generate = [target = disk, ids = pending.parsed.diff_ids] {
+  auto generate = [target = disk, ids = pending.parsed.diff_ids, &lost = record.lost_owners] {
+    lost = std::ranges::any_of(ids, std::bind_front(&ImageDisk::has_lost_owners, &target));
     return target.generate_layers(ids);
   };
   SKIFF_CO_TRY(record.layers, co_await layer_threads().run(std::move(generate)));
@@ -179,6 +181,7 @@ Task<void> ImageStore::State::remove_unused_layers() {
     if (!kept) origins.erase(it->first);
     it = kept ? std::next(it) : unpacked.erase(it);
   }
+  if (disk.cache()) co_return;  // other stores may use them
   std::vector<std::string> trash;
   co_await env.blocking->run([target = disk, &dropped, &trash] {
     for (const auto& id : dropped) trash.push_back(target.discard_layer(id));
@@ -269,6 +272,12 @@ Task<Result<void>> ImageStore::open() {
   // Keep partial downloads for a day, so that a retry can resume them.
   const auto day_ago =
       std::chrono::time_point_cast<std::chrono::seconds>(state->env.clock->wall() - 24h);
+  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] {
+    return LocalNodeSettings::read(root);
+  }));
+  state->disk =
+      ImageDisk(state->options.root, state->options.confine_unpacking, state->local_node.cache);
+  SKIFF_CO_TRY(const UniqueFd cache_hold, co_await state->hold_cache());
   auto read = [disk = state->disk, day_ago]() -> Result<LoadedStore> {
     LoadedStore found;
     SKIFF_TRY(found.index, disk.open());
@@ -285,9 +294,12 @@ Task<Result<void>> ImageStore::open() {
     return found;
   };
   SKIFF_CO_TRY(auto found, co_await state->env.blocking->run(std::move(read)));
-  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] {
-    return LocalNodeSettings::read(root);
-  }));
+  state->sets_owners = can_set_owners();
+  for (const auto& [id, image] : found.index.images) {
+    if (!image.lost_owners || !state->sets_owners || is_pulled(image)) continue;
+    log::warn("runtime", "the files of an image have wrong owners; import it again",
+              {{"image", image.tags.empty() ? id : *image.tags.begin()}});
+  }
   state->index = std::move(found.index);
   state->opened = true;
   if (!found.orphans.empty()) {
@@ -320,7 +332,10 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   const auto* shared = state->shared.index.find(ref, state->options.default_registry);
   if (shared != nullptr) co_return state->to_image(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
-  if (record != nullptr) co_return state->to_image(*record);
+  // The pull that follows unpacks it again.
+  const bool has_wrong_owners =
+      record != nullptr && record->lost_owners && state->sets_owners && is_pulled(*record);
+  if (record != nullptr && !has_wrong_owners) co_return state->to_image(*record);
   SKIFF_CO_CHECK(ImageReference::parse(ref));
   co_return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
 }
