@@ -93,6 +93,7 @@ Workloads related_workloads(const Subject& subject, const Workloads& all,
   if (subject.resource->is("", "namespaces")) return all;
   RelatedObjects related(subject);
   Workloads out{.events = all.events, .now = all.now, .unreadable = all.unreadable};
+  out.pulls = all.pulls;
   out.ingresses = related.keep(all.ingresses);
   auto called = webhook_services(*subject.resource, subject.object);
   if (subject.resource->group == "gateway.networking.k8s.io") out.route = subject.object;

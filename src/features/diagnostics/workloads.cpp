@@ -5,6 +5,7 @@
 #include <map>
 
 #include "ingress_backends.hpp"
+#include "pull_progress.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
@@ -234,6 +235,8 @@ class Diagnosis {
           event.reason() == "NetworkNotReady" ||
           (event.reason().starts_with("Failed") && event.reason() != "FailedScheduling");
       if (blocked) return Symptom{event.reason(), "cannot start" + cause};
+      if (const auto pull = workloads_.pulls.find(pod.uid()); pull != workloads_.pulls.end())
+        return Symptom{"Pulling", pull->second, "wait for the pull to finish"};
       if (late) return Symptom{"Pending", "has not started yet"};
     } else if (late || event.reason() == "Unhealthy") {
       return Symptom{"NotReady", "is running but not ready" + cause};
@@ -344,6 +347,8 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
     if (!list && source.list == &Workloads::pods) co_return list.error();
     if (list) {
       out.*source.list = std::move(*list);
+      if (source.list == &Workloads::pods && revision == 0)
+        out.pulls = co_await read_pull_progress(env, client, &out.pods);
     } else {
       out.unreadable.push_back(
           fmt::format("the state of {} is unknown: {}", source.resource, list.error().message));

@@ -31,8 +31,9 @@ struct Workloads {
   api::Value services;
   api::Value ingresses;
   WallTime now{};
-  std::vector<std::string> unreadable;  // one message for each list that is null
-  api::Value route;                     // one object of the Gateway API, or null
+  std::vector<std::string> unreadable;            // one message for each list that is null
+  api::Value route;                               // one object of the Gateway API, or null
+  std::map<std::string, std::string> pulls = {};  // the progress of long ones, by pod UID
 };
 
 // Lists the workloads of namespace `ns` ("" for all) at `revision` (0 for the latest). Fails only
