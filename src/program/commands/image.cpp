@@ -21,10 +21,8 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/result.hpp"
-#include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/runtime.hpp"
@@ -35,6 +33,7 @@
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
+#include "skiff/program/commands/container_engines.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 
@@ -65,28 +64,19 @@ class ImageSpool {
   UniqueFd file_;
 };
 
-// What `ENGINE image inspect` reports, or null if the engine is missing or lacks the image.
-api::Value inspect_image(const std::string& engine, const std::string& image) {
-  const auto result =
-      sys::run_program(sys::Program{.argv = {engine, "image", "inspect", "--", image}});
-  if (!result || result->status != 0) return {};
-  const auto list = api::parse_json(result->output);
-  return list ? (*list)[std::size_t{0}] : api::Value();
-}
-
 // The engines in the order to try. If they have different images, only that of the newer one.
 std::vector<std::string> engines_for(const std::string& image) {
-  const api::Value docker = inspect_image("docker", image);
+  const auto inspect = [&](const char* engine) {
+    const Result<api::Value> details = inspect_image({engine}, image);
+    return details ? *details : api::Value();
+  };
+  const api::Value docker = inspect("docker");
   if (docker.is_null()) return {"podman", "docker"};
-  const api::Value podman = inspect_image("podman", image);
+  const api::Value podman = inspect("podman");
   if (podman.is_null() || docker["RootFS"]["Layers"] == podman["RootFS"]["Layers"]) {
     return {"docker", "podman"};
   }
-  const auto created = [](const api::Value& of) {
-    const auto time = parse_clamped_time(of["Created"].as_string());
-    return time ? *time : WallTime();
-  };
-  const char* newer = created(podman) > created(docker) ? "podman" : "docker";
+  const char* newer = creation_time(podman) > creation_time(docker) ? "podman" : "docker";
   print_err("docker and podman both have {}; loading the newer one, from {}\n", image, newer);
   return {newer};
 }
@@ -117,17 +107,11 @@ Result<std::string> ImageSpool::copy(int fd, const std::string& directory) {
 Result<std::string> ImageSpool::save_from_engine(const std::string& image,
                                                  const std::string& directory) {
   SKIFF_CHECK(create(directory));
-  constexpr int kNotInstalled = 127;
   std::string causes;
   for (const std::string& engine : engines_for(image)) {
-    // With --output, Docker would replace the file and its owner, and its snap could not write it.
-    sys::Program save;
-    save.argv = {"/bin/sh", "-c", R"(exec "$0" save -- "$1" >"$2")", engine, image, path_};
-    save.timeout = 1h;
-    SKIFF_TRY(const sys::ProgramResult result, sys::run_program(save));
-    if (result.status == 0) return path_;
-    causes += (causes.empty() ? "" : "; ") + engine +
-              (result.status == kNotInstalled ? " is not installed" : ": " + result.errors);
+    const Result<void> saved = save_image({engine}, image, path_);
+    if (saved) return path_;
+    causes += (causes.empty() ? "" : "; ") + saved.error().message;
   }
   if (cmdutil::sudo_user())
     causes += "; for images in your own Podman, run skiff image load without sudo";
@@ -142,7 +126,8 @@ constexpr const char* kImageUsage =
     "       skiff image tag NAME NEW-NAME             add a name to an image\n"
     "       skiff image rm NAME                       remove an image\n"
     "       skiff image prune [--all]                 remove unused images that have no tag\n\n"
-    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n";
+    "Acts on all nodes of a local cluster, or on this machine's server or agent. The layers of\n"
+    "a local cluster's removed images stay on disk until skiff cache prune.\n";
 
 struct Arguments {
   cmdutil::ClusterSelector cluster;

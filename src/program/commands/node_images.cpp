@@ -83,4 +83,15 @@ Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
   return prune_images(std::move(stores), scope);
 }
 
+Task<Result<std::string>> import_cluster_image(client::HttpClient* client, std::string path,
+                                               std::string name) {
+  NodeCall call;
+  call.path = "/import";
+  call.query.add("path", path);
+  call.query.add("name", name);
+  SKIFF_CO_TRY(const ImageList images, co_await call_node(client, "node-1", call));
+  if (images.items.empty()) co_return invalid("the archive has no image");
+  co_return images.items.front().id;
+}
+
 }  // namespace skiff::commands

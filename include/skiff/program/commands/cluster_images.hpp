@@ -26,4 +26,8 @@ struct PruneResult {
 Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
                                                std::vector<std::string> nodes, PruneScope scope);
 
+// Imports the only image of the archive at `path` on the server as `name`, and returns its ID.
+Task<Result<std::string>> import_cluster_image(client::HttpClient* client, std::string path,
+                                               std::string name);
+
 }  // namespace skiff::commands
