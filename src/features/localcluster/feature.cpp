@@ -2,6 +2,7 @@
 #include "skiff/features/localcluster/feature.hpp"
 
 #include "commands.hpp"
+#include "image_cache.hpp"
 #include "supervisor.hpp"
 
 namespace skiff::localcluster {
@@ -30,6 +31,9 @@ class LocalClusterFeature final : public Feature {
          "start a copy of a local cluster or of an exported file"},
         {"export", export_main, Command::Section::local_clusters,
          "write a local cluster to one file"},
+        {"cache", cache_main, Command::Section::local_clusters,
+         "show, prune or export the image cache of local clusters"},
+        {kTrimCacheCommand, trim_cache_main},
         {"tour", tour_main, Command::Section::local_clusters, "run a one-minute demonstration"},
         {"node", node_main, Command::Section::local_clusters,
          "stop or start one node of a local cluster, or open a shell on it"},

@@ -16,6 +16,7 @@
 #include <string>
 
 #include "host_names.hpp"
+#include "image_cache.hpp"
 #include "node_config.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
@@ -162,6 +163,7 @@ Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster&
     requested.push_back(std::move(mount));
   }
   share(cluster.directory(), false);
+  if (settings.image_cache) share(image_cache_of(cluster).root(), false);
   if (settings.share_home != cmdutil::HomeSharing::read_write) {
     SKIFF_TRY(const auto partial, plan_partial_host(cluster, settings, std::move(requested)));
     out.insert(out.end(), partial.begin(), partial.end());

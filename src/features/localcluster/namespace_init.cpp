@@ -28,6 +28,7 @@
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "supervisor.hpp"
 #include "syn_gate.hpp"
@@ -367,7 +368,7 @@ Result<InitProcess> start_init(const IdMappings& mappings) {
   constexpr std::uint64_t kNamespaces = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
   auto run = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    ::prctl(PR_SET_NAME, "skiff-hub");
+    ::prctl(PR_SET_NAME, cmdutil::kNamespaceInitName);
     ::close(ends[0]);
     release_inherited_lock();  // it would also lead nodes to the host's files
     return NamespaceInit(ends[1]).run();

@@ -4,7 +4,9 @@
 
 #include <filesystem>
 
+#include "engine_images.hpp"
 #include "host_names.hpp"
+#include "image_cache.hpp"
 #include "registry_logins.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
@@ -158,6 +160,14 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
     images.logins_url =
         fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kLoginsPath);
     images.logins_token = login_token;
+  }
+  if (settings.image_cache) {
+    images.cache = image_cache_of(cluster).root();
+    SKIFF_CHECK(runtime::ImageCache(images.cache).hold());  // creates it for the node's mount
+  }
+  if (settings.image_cache && settings.logins) {
+    images.engine_url =
+        fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kEngineImagesPath);
   }
   if (number != 1) images.shared_store = cluster.file("node-1/images");
   SKIFF_CHECK(

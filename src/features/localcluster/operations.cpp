@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <set>
 
+#include "image_cache.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -39,7 +40,7 @@ Result<void> signal_cluster(const cmdutil::LocalCluster& cluster, int number) {
   std::set<pid_t> signaled;
   for (bool more = true; more;) {  // a process may have forked meanwhile
     more = false;
-    std::vector<pid_t> tree = cmdutil::process_tree(supervisor);
+    std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor);
     // The cluster counts as paused as long as its first process is, also if this one is killed.
     if (number == SIGCONT) std::reverse(tree.begin() + 1, tree.end());
     for (std::size_t i = 1; i < tree.size(); ++i) {
@@ -103,9 +104,12 @@ Result<ClusterLock> ClusterLock::acquire_intact(const cmdutil::LocalCluster& clu
 }
 
 ClusterLock::~ClusterLock() {
-  if (!fd_ || ::rmdir(directory_.c_str()) != 0) return;
+  if (fd_ && ::rmdir(directory_.c_str()) == 0) remove_empty_parents(directory_);
+}
+
+void remove_empty_parents(const std::string& entry) {
   // A directory with another name is one that the user has chosen.
-  const fs::path clusters = fs::path(directory_).parent_path();
+  const fs::path clusters = fs::path(entry).parent_path();
   if (!clusters.string().ends_with("/skiff/clusters")) return;
   ::rmdir(clusters.c_str());
   ::rmdir(clusters.parent_path().c_str());
@@ -134,7 +138,9 @@ Result<void> remove_cluster(const cmdutil::LocalCluster& cluster) {
   set_marker(cluster, kDeletingMarker);
   paths.push_back(cluster.file(kDeletingMarker));
   for (const std::string& path : paths) SKIFF_CHECK(remove_cluster_files(path));
-  return remove_cluster_files(cluster.file(cmdutil::LocalCluster::kSettingsFile));
+  SKIFF_CHECK(remove_cluster_files(cluster.file(cmdutil::LocalCluster::kSettingsFile)));
+  release_image_cache(cluster);
+  return {};
 }
 
 // Finds the node's process by its --node-name argument. Its parent is the node's init process.

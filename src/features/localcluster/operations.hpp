@@ -61,4 +61,7 @@ Result<pid_t> find_machine(const cmdutil::LocalCluster& cluster, const std::stri
 // running.
 Result<void> power_off(const cmdutil::LocalCluster& cluster, const std::string& node);
 
+// Removes the default clusters directory, which had `entry`, and its parent if they are empty.
+void remove_empty_parents(const std::string& entry);
+
 }  // namespace skiff::localcluster

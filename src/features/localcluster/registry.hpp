@@ -16,6 +16,7 @@
 #include <set>
 #include <string>
 
+#include "engine_images.hpp"
 #include "owner_ports.hpp"
 #include "registry_logins.hpp"
 #include "skiff/lib/http/bodies.hpp"
@@ -24,8 +25,9 @@ namespace skiff::localcluster {
 
 class LocalRegistry final : public http::BodyHandler {
  public:
-  // Also serves `logins`, which outlives this.
-  LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins);
+  // Also serves `logins` and `engines`, which outlive this.
+  LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins,
+                EngineImages& engines);
 
   // May be called again if the port is in use.
   Result<void> listen(const std::string& address, std::uint16_t port);
@@ -49,6 +51,7 @@ class LocalRegistry final : public http::BodyHandler {
   std::string directory_;
   OwnerCheck owner_;
   RegistryLogins& logins_;
+  EngineImages& engines_;
   std::deque<std::string> uploads_;   // IDs, oldest first
   std::set<std::string> writing_;     // those with a request in progress
   std::deque<http::Server> servers_;  // one for each address family

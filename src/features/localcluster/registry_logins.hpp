@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "host_session.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/http/message.hpp"
 
@@ -15,20 +16,18 @@ namespace skiff::localcluster {
 // Docker's config.json, once for each login: [{"auths": {NAME: {"username": ...}}}, ...].
 inline constexpr const char* kLoginsPath = "/logins";
 
-// Variables that give a supervisor what it needs of the calling shell's environment to find the
-// logins, as NAME=VALUE. They are renamed, so that they do not affect the nodes.
-std::vector<std::string> login_variables();
-
 class RegistryLogins {
  public:
-  RegistryLogins(Env env, bool enabled);
+  RegistryLogins(Env env, bool enabled, std::vector<HostSession> sessions);
 
   // For the nodes. Pods on the host network can connect too, but do not have it.
   const std::string& token() const noexcept { return token_; }
+  Result<void> authorize(const http::Request& request) const;  // checks that token
   Task<Result<http::Response>> respond(const http::Request* request);
 
  private:
   bool enabled_;
+  std::vector<HostSession> sessions_;
   std::string token_;
   IsolatedCalls helpers_;
 };

@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <filesystem>
 
+#include "image_cache.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -45,7 +46,12 @@ Result<Staging> Staging::create(const cmdutil::LocalCluster& beside) {
   const std::string directory =
       parent_directory(beside) + "/" + std::string(kStagingPrefix) + SystemRandom().uuid();
   SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(cmdutil::LocalCluster::at(directory)));
-  return Staging(directory, std::move(lock));
+  Staging staging(directory, std::move(lock));
+  if (const runtime::ImageCache cache = image_cache_of(beside);
+      cmdutil::path_exists(cache.root())) {
+    SKIFF_TRY(staging.cache_hold_, cache.hold());
+  }
+  return staging;
 }
 
 void Staging::remove_abandoned(const cmdutil::LocalCluster& beside) {

@@ -9,7 +9,7 @@
 namespace skiff::localcluster {
 
 // A private directory beside a cluster's, which is locked while it is in use. A process has at most
-// one at a time.
+// one at a time. Meanwhile, the image cache keeps all layers, since what is staged may need them.
 class Staging {
  public:
   static Result<Staging> create(const cmdutil::LocalCluster& beside);
@@ -17,7 +17,9 @@ class Staging {
   static void remove_abandoned(const cmdutil::LocalCluster& beside);
 
   Staging(Staging&& other) noexcept
-      : directory_(std::exchange(other.directory_, "")), lock_(std::move(other.lock_)) {}
+      : directory_(std::exchange(other.directory_, "")),
+        lock_(std::move(other.lock_)),
+        cache_hold_(std::move(other.cache_hold_)) {}
   ~Staging();  // removes the directory
 
   std::string file(const std::string& name) const { return directory_ + "/" + name; }
@@ -31,6 +33,7 @@ class Staging {
       : directory_(std::move(directory)), lock_(std::move(lock)) {}
   std::string directory_;
   ClusterLock lock_;
+  UniqueFd cache_hold_;
 };
 
 // Where `skiff save` keeps the state, in the cluster's directory.

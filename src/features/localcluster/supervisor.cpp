@@ -13,6 +13,7 @@
 #include <string>
 
 #include "egress.hpp"
+#include "image_cache.hpp"
 #include "node_config.hpp"
 #include "operations.hpp"
 #include "owner_ports.hpp"
@@ -59,7 +60,7 @@ IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
 }
 
 // Removes a local cluster's replaced images once no container uses them. No single kubelet can do
-// that, because all nodes use the server's imported images in place.
+// that, because all nodes use the server's imported images in place. Also trims the image cache.
 // Runs until it is cancelled. `running` has the names of the nodes that run. The pointees outlive
 // the task.
 Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
@@ -80,7 +81,9 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
     std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
     const Result<commands::PruneResult> pruned =
         co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
-    due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();
+    const bool trimmed = co_await trim_image_cache(env, cluster);
+    due = trimmed && pruned && !pruned->any_in_use ? TimePoint::max()
+                                                   : env.clock->now() + backoff.next();
     if (!pruned) {
       log::warn("up", "failed to remove replaced images; retrying", {{"error", pruned.error()}});
       continue;
@@ -153,7 +156,9 @@ class Supervisor {
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
-        logins_(env_, settings_.logins),
+        sessions_(host_sessions(static_cast<uid_t>(settings_.user))),
+        logins_(env_, settings_.logins, sessions_),
+        engines_(env_, cluster_, sessions_),
         service_proxy_(env_, init_client_, static_cast<uid_t>(settings_.user)),
         tasks_(env_.executor),
         changed_(env_.executor) {}
@@ -196,8 +201,8 @@ class Supervisor {
 
   Result<void> open_ports() {
     const std::pair wanted(settings_.port, settings_.registry_port);
-    registry_ = std::make_unique<LocalRegistry>(env_, cluster_.file("registry"),
-                                                static_cast<uid_t>(settings_.user), logins_);
+    registry_ = std::make_unique<LocalRegistry>(
+        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user), logins_, engines_);
     SKIFF_CHECK(open_port(settings_.registry_port, choice_.fixed_registry_port,
                           [this](std::uint16_t port) -> Result<void> {
                             if (choice_.fixed_port && port == settings_.port)
@@ -306,6 +311,7 @@ class Supervisor {
     co_await connect();
     if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
+    engines_.start(*client_);
     watch_nodes();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
     for (;;) {
@@ -388,7 +394,9 @@ class Supervisor {
   BlockingPool blocking_;
   Env env_;
   InitClient init_client_;
+  std::vector<HostSession> sessions_;
   RegistryLogins logins_;
+  EngineImages engines_;
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> egress_;
   std::unique_ptr<PortForwarder> ports_;

@@ -11,10 +11,10 @@
 
 #include "commands.hpp"
 #include "host_names.hpp"
+#include "host_session.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
 #include "operations.hpp"
-#include "registry_logins.hpp"
 #include "service_proxy.hpp"
 #include "skiff/api/client/resource.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -63,7 +63,7 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   command.insert(command.end(), directories.begin(), directories.end());
   if (start.ports.fixed_port) command.emplace_back("--fixed-port");
   if (start.ports.fixed_registry_port) command.emplace_back("--fixed-registry-port");
-  // The cluster inherits only the proxy settings and login_variables() from this shell.
+  // The cluster inherits only the proxy settings and session_variables() from this shell.
   if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     print_err("warning: ignoring the proxy: {}\n", saved.error().message);
   }
@@ -72,7 +72,7 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
                                                    kHostLoopbackName, cmdutil::kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   if (cmdutil::in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
-  std::ranges::move(login_variables(), std::back_inserter(variables));
+  std::ranges::move(session_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   const std::string path = cluster.file("log");
   const UniqueFd log(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));

@@ -92,7 +92,11 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         "/host",
         cmdutil::parse_home_sharing);
   f.add("logins", &v.logins, "",
-        "pull images with your Docker and Podman logins (default true; --logins=false to disable)");
+        "use your Docker and Podman logins, and the images that you build with them (default true; "
+        "--logins=false to disable)");
+  f.add("image-cache", &a.image_cache, "",
+        "share image layers with your other clusters, and take images from Docker and Podman; only "
+        "for a new cluster (default true; --image-cache=false to disable)");
   f.add("registry-port", &v.registry_port, "PORT",
         "port of the cluster's image registry (default: the first free port from 5005)",
         cmdutil::kPortNumber);
@@ -228,8 +232,12 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   cmdutil::LocalClusterSettings before;
   before.home = cmdutil::user_home().starts_with('/') ? cmdutil::user_home() : "";
   before.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
+  before.image_cache = requested.image_cache;
   if (cluster.exists()) {
     SKIFF_TRY(before, cluster.settings());
+  }
+  if (requested.given.contains("image-cache") && before.image_cache != requested.image_cache) {
+    return bad_request("--image-cache cannot be changed; delete the cluster and create it again");
   }
   cmdutil::LocalClusterSettings s = before;
   const cmdutil::LocalClusterSettings& v = requested.values;

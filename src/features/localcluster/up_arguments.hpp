@@ -18,6 +18,7 @@ struct UpArguments {
   std::string kubeconfig;
   std::string file;  // a cluster file describes everything: what it omits is reset
   bool yes = false;
+  bool image_cache = true;
   bool create = true;            // false: fail if the cluster does not exist
   bool is_new_copy = false;      // it exists, but is deleted like a new one if it fails to start
   std::optional<Duration> wait;  // for the nodes to be ready; unset: default_wait()

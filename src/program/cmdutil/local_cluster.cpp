@@ -231,6 +231,7 @@ static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
   f("user", s.user);
   f("shareHome", api::Named{s.share_home, kHomeSharingNames});
   f("logins", s.logins);
+  f.omit_empty("imageCache", s.image_cache);
   f("contexts", s.contexts);
   f.omit_empty("labels", s.labels);
   f.omit_empty("publish", s.publish);
@@ -285,7 +286,7 @@ Result<void> LocalCluster::acquire_lock() const {
 
 bool LocalCluster::paused() const {
   const pid_t pid = supervisor();
-  const std::vector<pid_t> tree = pid == 0 ? std::vector<pid_t>() : process_tree(pid);
+  const std::vector<pid_t> tree = pid == 0 ? std::vector<pid_t>() : cluster_processes(pid);
   if (tree.size() < 2) return false;
   const auto fields = stat_fields(tree[1]);
   return !fields.empty() && fields[0] == "T";
@@ -329,6 +330,19 @@ std::vector<pid_t> process_tree(pid_t pid) {
   for (std::size_t i = 0; i < out.size(); ++i) {
     const auto [from, to] = children.equal_range(out[i]);
     for (auto it = from; it != to; ++it) out.push_back(it->second);
+  }
+  return out;
+}
+
+std::vector<pid_t> cluster_processes(pid_t supervisor) {
+  std::vector<pid_t> out = {supervisor};
+  for (const pid_t pid : process_tree(supervisor)) {
+    const pid_t parent = parent_process(pid);
+    const bool is_inside =
+        parent == supervisor
+            ? trim(files::read_or_empty(fmt::format("/proc/{}/comm", pid))) == kNamespaceInitName
+            : std::ranges::count(out, parent) != 0;
+    if (is_inside) out.push_back(pid);
   }
   return out;
 }

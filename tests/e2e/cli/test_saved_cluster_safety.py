@@ -23,7 +23,7 @@ pytestmark = pytest.mark.long
 
 
 def leftovers(user):
-    return [path.name for path in user.clusters.glob(".*")]
+    return [path.name for path in user.clusters.glob(".*") if path.name != ".image-cache"]
 
 
 def pod_with(volume, name, script="sleep 1000", node="node-1"):
@@ -363,6 +363,7 @@ def test_a_copy_pulls_from_its_own_registry(user, api, tmp_path):
     user.skiff("stop two")
     assert "3 pods are ready" in user.skiff("clone one.skiff three").stdout
     user.skiff("down two three")
+    user.skiff("cache prune")
     assert not user.clusters.exists()
 
 
@@ -515,7 +516,7 @@ def test_a_full_disk_loses_nothing():
     run("mount", "-o", f"remount,size={shutil.disk_usage(user.clusters).used + (30 << 20)}", user.clusters)
     for line in "save one", "reset one", "clone one two", "export --current one one.skiff":
         assert "No space left" in user.refused(line)
-        assert os.listdir(user.clusters) == ["one"] and is_filled_with(b"2"), line
+        assert sorted(os.listdir(user.clusters)) == [".image-cache", "one"] and is_filled_with(b"2"), line
         user.api("one").text("/readyz")
     run("mount", "-o", "remount,size=1g", user.clusters)
     user.skiff("reset one")

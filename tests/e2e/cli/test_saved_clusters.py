@@ -180,8 +180,7 @@ def test_a_cluster_is_saved_cloned_reset_and_handed_over():
     changed = data_of(seed)
 
     start_copies_at_once(user, "clone seed", saved)
-    layers = user.clusters.glob("*/node-1/images/layers/*/operator")
-    assert len({path.stat().st_ino for path in layers}) == 1, "the clusters do not share their images"
+    assert len(list(user.clusters.glob("**/layers/*/operator"))) == 1, "the clusters do not share their images"
     damage_each_copy_differently(user)
     check_cluster(user, "seed", changed)
 
@@ -190,6 +189,7 @@ def test_a_cluster_is_saved_cloned_reset_and_handed_over():
     start_copies_at_once(user, "reset", saved)
     check_operator(user.api("b"))
     user.skiff("down --all")
+    user.skiff("cache prune")
     assert not user.clusters.exists()
 
     start_as_another_user(user.home / "seed.skiff", saved)

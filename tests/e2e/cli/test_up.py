@@ -250,7 +250,7 @@ def test_unusable_arguments_are_refused_and_change_nothing(user):
 
 
 def check_down_leaves_nothing(user):
-    marks = [state_dir(directory).rpartition("-")[2] for directory in user.clusters.iterdir()]
+    marks = [state_dir(directory).rpartition("-")[2] for directory in user.clusters.glob("[!.]*")]
 
     def groups():
         return sum(count_groups(f"skiff-up-*-{mark}") for mark in marks)
@@ -258,6 +258,8 @@ def check_down_leaves_nothing(user):
     assert user.uid != 0 or groups(), "the cgroups of the running clusters are not found"
     user.skiff("down --all")
     assert "No clusters" in user.skiff("ls").stdout
+    assert not list(user.clusters.glob("[!.]*"))
+    user.skiff("cache prune")
     assert not user.clusters.exists()
     assert not processes(user.clusters)
     assert str(user.home) not in text_of("/proc/self/mounts")

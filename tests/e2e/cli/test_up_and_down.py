@@ -49,7 +49,7 @@ def test_clusters_start_and_end_in_parallel():
     user.at_once("down a", "down b", "up d", "up c", "down c")
     # Either order of the last two is right, but not a mixture.
     assert contexts(user) == [f"skiff-{name}" for name in names(user)] + ["work"]
-    assert sorted(os.listdir(user.clusters)) == names(user)
+    assert sorted(os.listdir(user.clusters)) == [".image-cache", *names(user)]
     if "c" in names(user):
         user.api("c").get("node", "node-1")
         user.skiff("down c")

@@ -114,7 +114,9 @@ def record_local_cluster(directory):
     copies = "skiff", "node-1/images/builtin", "node-1/root/etc", "saved/node-1/root/etc"
     run("rm", "-r", *copies, cwd=user.clusters / "kept")
     user.skiff("export kept", directory / "local.export")
-    run("tar", "-caf", directory / "local.tar.xz", "--xattrs", "--exclude=reserve", "-C", user.clusters, "kept")
+    user.skiff("cache prune")
+    kept = "kept", ".image-cache"
+    run("tar", "-caf", directory / "local.tar.xz", "--xattrs", "--exclude=reserve", "-C", user.clusters, *kept)
 
 
 @pytest.fixture(scope="module")

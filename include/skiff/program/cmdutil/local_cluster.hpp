@@ -1,5 +1,5 @@
 // Local clusters created by `skiff up`. Each has a name and a directory, which holds all of its
-// state while it is stopped.
+// state while it is stopped, except for the image layers in CLUSTERS/.image-cache.
 //
 //   CLUSTERS/NAME/cluster.yaml   its settings (`LocalClusterSettings`)
 //                 lock           held by its supervisor process
@@ -106,7 +106,8 @@ struct LocalClusterSettings {
   std::string home;       // shared with the nodes; may be empty
   std::int64_t user = 0;  // UID of who created the cluster, also through sudo
   HomeSharing share_home = HomeSharing::read_write;
-  bool logins = true;  // nodes pull with the registry logins of Docker and Podman
+  bool logins = true;        // nodes pull with the registry logins of Docker and Podman
+  bool image_cache = false;  // the layers are in the cache beside the cluster; never changes
   std::vector<NodeResource> node_sizes;
   std::vector<std::string> stopped_nodes;  // names, from `skiff node stop`
   std::vector<NodeLabel> labels;
@@ -181,6 +182,11 @@ std::string clusters_directory();
 
 // Returns `pid` followed by its descendants, as host PIDs.
 std::vector<pid_t> process_tree(pid_t pid);
+
+// Returns `supervisor`, followed by the process_tree() of its namespace init. The supervisor's
+// other children are programs of the host, which may hold locks that others wait for.
+std::vector<pid_t> cluster_processes(pid_t supervisor);
+inline constexpr const char* kNamespaceInitName = "skiff-hub";
 
 // Returns 0 if the process does not exist or has no parent.
 pid_t parent_process(pid_t pid);

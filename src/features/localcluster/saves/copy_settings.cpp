@@ -24,6 +24,7 @@ constexpr std::string_view kPortableFlags[] = {
 // Copies the settings that the API's state depends on.
 void copy_state_settings(const Settings& from, Settings& to) {
   to.nodes = from.nodes;
+  to.image_cache = from.image_cache;
   to.node_sizes = from.node_sizes;
   to.stopped_nodes = from.stopped_nodes;
   to.labels = from.labels;
@@ -65,6 +66,7 @@ CopiedSettings portable_settings(const Settings& original) {
   copy_state_settings(cloned, copy.settings);
   copy.settings.share_home = cmdutil::HomeSharing::none;
   copy.settings.logins = false;
+  copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
   omit_server_flags(

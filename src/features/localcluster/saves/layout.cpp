@@ -38,7 +38,7 @@ constexpr const char* kUnsavedOfNode[] = {
     "kubelet/pods/*/volumes/kubernetes.io~secret"};
 constexpr const char* kKeptByReset[] = {"audit", "crashes", "created-snapshots", "snapshots",
                                         "uploaded-snapshots"};
-// These files are named after their content.
+// These files are named after their content. Only a cluster without the image cache has layers.
 constexpr const char* kImmutable[] = {"node-*/images/blobs", "node-*/images/layers",
                                       "node-*/images/packed", "registry/blobs"};
 // What pods and images have written. Nodes follow no links in there.
@@ -119,7 +119,7 @@ Result<void> check_portable(const sys::TreeEntry& entry, const std::string& dire
 }
 
 bool adapt_xattrs(sys::TreeEntry& entry, bool rootless) {
-  constexpr const char* kLayers[] = {"node-*/images/layers/*"};
+  constexpr const char* kLayers[] = {"node-*/images/layers/*", "layers/*"};  // or of a cache
   bool complete = true;
   for (auto& [name, value] : std::exchange(entry.xattrs, {})) {
     std::string_view rest = name;

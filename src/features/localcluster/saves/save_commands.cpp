@@ -7,6 +7,7 @@
 #include <set>
 
 #include "commands.hpp"
+#include "image_cache.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
 #include "saves/copy_settings.hpp"
@@ -362,6 +363,11 @@ Result<InstalledCluster> create_clone(const std::optional<cmdutil::LocalCluster>
   Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
                                       : stage_file(a.names[0], staging, real_directory(target), a);
   if (!saved) return annotate(saved.error(), a.names[0]);
+  if (source && saved->settings.image_cache &&
+      image_cache_of(*source).root() != image_cache_of(target).root()) {
+    SKIFF_CHECK(copy_cached_layers(image_cache_of(*source), saved->directory));
+    saved->settings.image_cache = false;
+  }
   SKIFF_CHECK(adapt_to_clone(*saved, target, !source, a));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved->restore_files(staged));
@@ -398,6 +404,9 @@ Result<int> export_cluster(const SaveArguments& a) {
   SKIFF_CHECK(file.open());
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(SavedCluster saved, stage_copy_of(cluster, staging, a));
+  if (saved.settings.image_cache) {
+    SKIFF_CHECK(copy_cached_layers(image_cache_of(cluster), saved.directory));
+  }
   const CopiedSettings copy = portable_settings(saved.settings);
   saved.settings = copy.settings;
   backup::remove_tokens(saved.state);

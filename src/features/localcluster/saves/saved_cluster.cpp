@@ -86,7 +86,7 @@ class Freezer {
     const TimePoint deadline = clock.now() + wait;
     // Ends with a pass that finds the processes of the previous one, and all of them suspended.
     for (std::vector<pid_t> previous;; ::usleep(1'000)) {
-      const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
+      const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
@@ -103,7 +103,7 @@ class Freezer {
 
   // Children first, so that their parents find them running.
   void thaw() {
-    const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
+    const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
     for (auto pid = tree.rbegin(); pid != tree.rend(); ++pid) {
       if (stopped_.contains(*pid)) ::kill(*pid, SIGCONT);
     }

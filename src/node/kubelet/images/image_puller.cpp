@@ -95,6 +95,23 @@ Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
                       {source.reference(), source.pull_policy(), container_field(*pod, container)});
 }
 
+Task<void> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
+  const auto name = runtime::ImageReference::parse(request.image);
+  if (!name || (request.policy == corev1::PullPolicy::kAlways && !name->registry.empty()))
+    co_return;  // see always_pulls()
+  const Result<std::string> engine = co_await host_images_.update(*name);
+  if (!engine) {
+    events_.event(*pod, "Warning", "FailedToLoadImage",
+                  fmt::format("Failed to load image \"{}\" from the host: {}", request.image,
+                              engine.error().message),
+                  request.field_path);
+  } else if (!engine->empty()) {
+    events_.event(*pod, "Normal", "Loaded",
+                  fmt::format("Loaded image \"{}\" from the host's {}", request.image, *engine),
+                  request.field_path);
+  }
+}
+
 Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   PullOutcome out;
   if (const auto name = runtime::ImageReference::parse(request.image); !name) {
@@ -106,6 +123,7 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
     co_return out;
   }
   if (options_.wait_for_images) co_await options_.wait_for_images();
+  co_await load_from_host(pod, request);
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
     // Only for the Event about missing Secrets, which would fail the pod on another node.

@@ -8,6 +8,7 @@
 #include "common/api_types.hpp"
 #include "common/object_cache.hpp"
 #include "images/credential_providers.hpp"
+#include "images/host_images.hpp"
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -37,7 +38,8 @@ class ImagePuller {
         objects_(objects),
         events_(events),
         options_(options),
-        providers_(env, client, options.credential_providers) {}
+        providers_(env, client, options.credential_providers),
+        host_images_(env, images, options.root_dir, options.node_name) {}
 
   Task<PullOutcome> ensure(PodPtr pod, std::string container);
   // The image of an image volume that the container mounts (KEP-4639).
@@ -67,6 +69,7 @@ class ImagePuller {
   runtime::ImageAccess access_to(const PullRequest& request, const runtime::Image& image) const;
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
   Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
+  Task<void> load_from_host(PodPtr pod, PullRequest request);
   Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
   Task<Result<runtime::Keyring>> pull_secrets(PodPtr pod);
   Task<Result<runtime::Keyring>> keyring(PodPtr pod, std::string image);
@@ -78,6 +81,7 @@ class ImagePuller {
   client::EventRecorder& events_;
   const Options& options_;
   CredentialProviders providers_;
+  HostImages host_images_;
   std::map<std::pair<std::string, std::string>, PullFailure> failures_;  // (pod uid, image)
   // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers
   // can then restart while the API server, which has its Secrets, is unreachable.
