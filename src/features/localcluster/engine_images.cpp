@@ -163,13 +163,14 @@ Task<http::Response> EngineImages::respond(const http::Request* request) {
 
 Task<Result<std::string>> EngineImages::update(const http::Query* query) {
   SKIFF_CO_TRY(const auto name, runtime::ImageReference::parse(query->get("image")));
-  const std::string node = cmdutil::node_name(cmdutil::node_number(query->get("node")));
   const std::string id(query->get("has"));
   const std::uint64_t earlier_loads = load_count_;
   auto find = [sessions = sessions_, name] { return find_engine_image(sessions, name); };
   SKIFF_CO_TRY(const std::optional<EngineImage> image,
                co_await calls_.run(name.to_string(), IsolatedCalls::kNoLimit, std::move(find)));
   if (!image) co_return std::string();
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
+  const std::string node = cmdutil::node_name(settings.number_of_node(query->get("node")));
   const bool is_wanted = co_await env_.blocking->run([&] {
     if (id.empty()) return image->built;
     auto stored = runtime::read_stored_image(cluster_.file("node-1/images"), id);
@@ -189,7 +190,8 @@ Task<Result<std::string>> EngineImages::update(const http::Query* query) {
 }
 
 Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
-  const std::string store = cluster_.file("node-1/images");
+  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
+  const std::string server = settings.name_of_node(1), store = cluster_.file("node-1/images");
   // The node removes this at its next start if the supervisor is killed.
   const std::string directory = store + "/ingest/engine-" + env_.random->uuid();
   const ScopeExit remove([&] { (void)sys::remove_tree(directory); });
@@ -199,14 +201,15 @@ Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
     if (!config) return Error{Code::not_found, "the image is new"};
     return write_archive_without_layers(*config, partial);
   });
-  if (written && co_await commands::import_cluster_image(client_, partial, name))
+  if (written && co_await commands::import_cluster_image(client_, server, partial, name))
     co_return Result<void>();
   auto save = [image, whole]() -> Result<void> {
     SKIFF_CHECK(create_archive_file(whole, image.user));
     return commands::save_image(image.engine, image.id, whole);
   };
   SKIFF_CO_CHECK(co_await calls_.run(whole, IsolatedCalls::kNoLimit, std::move(save)));
-  SKIFF_CO_TRY(const std::string id, co_await commands::import_cluster_image(client_, whole, name));
+  SKIFF_CO_TRY(const std::string id,
+               co_await commands::import_cluster_image(client_, server, whole, name));
   log::info("up", "loaded an image", {{"image", name}, {"from", image.engine.name}, {"id", id}});
   co_return co_await env_.blocking->run([&]() -> Result<void> {
     SKIFF_TRY(const runtime::StoredImage stored, runtime::read_stored_image(store, id));
