@@ -32,6 +32,7 @@
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "supervisor.hpp"
@@ -414,7 +415,7 @@ Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
   constexpr std::uint64_t kNamespaces = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
   auto run = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    ::prctl(PR_SET_NAME, "skiff-hub");
+    ::prctl(PR_SET_NAME, cmdutil::kNamespaceInitName);
     ::close(ends[0]);
     ::close(network_lock);
     release_inherited_lock();  // it would also lead nodes to the host's files
