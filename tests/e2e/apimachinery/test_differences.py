@@ -8,18 +8,18 @@ STRATEGIC = {"Content-Type": "application/strategic-merge-patch+json"}
 CONTAINERS = [{"name": "a", "image": "a"}]
 
 
-def test_malformed_patches_get_client_errors(admin, either):
+def test_malformed_patches(admin, either):
     admin.post(CORE + "configmaps", "a")
     path = CORE + "configmaps/a"
-    admin.expect(either(500, 422), "PATCH", path, {"metadata": {"resourceVersion": "x"}})
-    admin.expect(either(200, 400), "PATCH", path, b"null", headers=STRATEGIC)
-    admin.expect(either(400, 200), "PATCH", path, {"apiVersion": None})
+    admin.expect(500, "PATCH", path, {"metadata": {"resourceVersion": "x"}})
+    admin.expect(200, "PATCH", path, b"null", headers=STRATEGIC)
+    admin.expect(400, "PATCH", path, {"apiVersion": None})
     patch = [{"op": "add", "path": "metadata/labels", "value": {}}]
-    admin.expect(either(200, 400), "PATCH", path, patch, headers={"Content-Type": "application/json-patch+json"})
+    admin.expect(either(200, 422), "PATCH", path, patch, headers={"Content-Type": "application/json-patch+json"})
 
 
-def test_a_create_with_a_resource_version_is_a_bad_request(admin, either):
-    admin.expect(either(500, 400), "POST", CORE + "configmaps", {"metadata": {"name": "c", "resourceVersion": "5"}})
+def test_a_create_with_a_resource_version_is_refused(admin):
+    admin.expect(500, "POST", CORE + "configmaps", {"metadata": {"name": "c", "resourceVersion": "5"}})
 
 
 def test_a_dry_run_of_a_deletion_with_a_body_deletes_nothing(admin, either):
@@ -42,14 +42,19 @@ def test_values_that_would_change_are_refused(admin, either):
     admin.post(admin.path("leases"), "a")
     lease = admin.path("lease", "a")
     admin.expect(either(200, 422), "PATCH", lease, {"spec": {"leaseTransitions": 2**32 + 1}}, headers=STRATEGIC)
-    admin.expect(either(201, 400), "POST", CORE + "configmaps", b'{"metadata":{"name":"b"},"data":{"a":"\xff"}}')
 
 
-def test_a_directive_in_a_new_map_is_applied(admin, either):
+def test_invalid_utf8_is_replaced(admin):
+    body = b'{"metadata":{"name":"b"},"data":{"a":"\xe2\x82!"}}'
+    assert admin.expect(201, "POST", CORE + "configmaps", body)["data"] == {"a": "\ufffd\ufffd!"}
+    assert admin.expect(200, "PATCH", CORE + "configmaps/b", b'{"data":{"a":"\xff"}}')["data"] == {"a": "\ufffd"}
+
+
+def test_a_new_map_with_a_directive_is_dropped(admin):
     admin.post(CORE + "configmaps", "empty")
     patch = {"data": {"$patch": "replace", "a": "b"}}
     data = admin.expect(200, "PATCH", CORE + "configmaps/empty", patch, headers=STRATEGIC).get("data")
-    assert data == either(None, {"a": "b"})
+    assert data is None
 
 
 def test_empty_is_not_a_change(admin, either):
@@ -61,9 +66,9 @@ def test_empty_is_not_a_change(admin, either):
     admin.expect(either(409, 200), "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
 
 
-def test_an_empty_list_stays_a_list(admin, either):
+def test_an_empty_list_becomes_null(admin):
     rules = admin.post(ROLES, "empty", rules=[])["rules"]
-    assert rules == either(None, [])
+    assert rules is None
 
 
 def test_embedded_json_is_compared_by_value(admin, either):
@@ -92,59 +97,60 @@ def test_an_init_container_runs_again(admin, either):
         admin.expect(status, "PATCH", CORE + "pods/a/status", patch)
 
 
-def test_null_removes_a_key_from_a_replaced_value(admin, either):
+def test_null_in_a_replaced_value_is_a_zero(admin):
     admin.post(CORE + "limitranges", "null", spec={"limits": [{"type": "Pod"}]})
     patch = {"spec": {"limits": [{"type": "Pod", "max": {"cpu": None, "memory": "1"}}]}}
     spec = admin.expect(200, "PATCH", CORE + "limitranges/null?dryRun=All", patch, headers=STRATEGIC)["spec"]
-    assert spec["limits"][0]["max"].get("cpu") == either("0", None)
+    assert spec["limits"][0]["max"].get("cpu") == "0"
     budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
     admin.post(budgets, "null", spec={"selector": {"matchLabels": {"a": "1"}}})
     patch = {"spec": {"selector": {"matchLabels": {"a": None, "b": "1"}}}}
     spec = admin.expect(200, "PATCH", budgets + "/null", patch, headers=STRATEGIC)["spec"]
-    assert spec["selector"]["matchLabels"].get("a") == either("", None)
+    assert spec["selector"]["matchLabels"].get("a") == ""
 
 
-def test_an_empty_list_does_not_raise_the_generation(admin, either):
+def test_an_empty_list_raises_the_generation_of_a_network_policy(admin):
     policies = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
     admin.post(policies, "a", spec={})
     patched = admin.expect(200, "PATCH", policies + "/a", {"spec": {"ingress": []}})
-    assert patched["metadata"]["generation"] == either(2, 1)
+    assert patched["metadata"]["generation"] == 2
+    labeled = admin.expect(200, "PATCH", policies + "/a", {"metadata": {"labels": {}}, "spec": {"podSelector": {}}})
+    assert labeled["metadata"]["generation"] == 2
 
 
 def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, either):
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"}}
     admin.post("/api/v1/persistentvolumes", "two", either(201, 422), spec={**spec, "flexVolume": {"driver": "a"}})
-    admin.post(CORE + "pods", "class", either(500, 403), spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
+    admin.post(CORE + "pods", "class", 500, spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
 
 
-def test_a_dry_run_checks_node_ports(admin, either):
+def test_a_dry_run_does_not_check_the_range_of_node_ports(admin):
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 80}]}
-    admin.post(CORE + "services?dryRun=All", "a", either(201, 422), spec=spec)
+    admin.post(CORE + "services?dryRun=All", "a", spec=spec)
+    admin.post(CORE + "services", "a", 422, spec=spec)
 
 
-def test_a_dropped_field_is_reported(admin, either):
+def test_the_field_of_a_disabled_feature_is_dropped_silently(admin):
     pod = busybox_pod("b", container={"lifecycle": {"stopSignal": "SIGUSR1"}})
     response = admin.request("POST", CORE + "pods", pod)
-    assert (response.status, len(response.warnings)) == (201, either(0, 1))
+    assert (response.status, len(response.warnings)) == (201, 0)
 
 
-def test_a_node_that_registers_as_ready_is_not_tainted(admin, either):
+def test_every_new_node_is_tainted(admin):
     node = admin.post("/api/v1/nodes", "a")
     assert node["spec"]["taints"], "a node that is not ready has no taint"
     ready = {"metadata": {"name": "b"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    assert admin.expect(201, "POST", "/api/v1/nodes?dryRun=All", ready)["spec"]["taints"]
-    kubelet = {"Impersonate-User": "system:node:b", "Impersonate-Group": "system:masters"}
-    taints = admin.expect(201, "POST", "/api/v1/nodes", ready, headers=kubelet)["spec"].get("taints", [])
-    assert len(taints) == either(1, 0)
+    taints = admin.expect(201, "POST", "/api/v1/nodes", ready)["spec"].get("taints", [])
+    assert len(taints) == 1
 
 
-def test_the_job_controller_may_write_any_status(admin, either):
+def test_the_job_status_rules_apply_to_every_client(admin):
     jobs = "/apis/batch/v1/namespaces/default/jobs"
     admin.post(jobs, "a", spec={"template": {"spec": {"restartPolicy": "Never", "containers": CONTAINERS}}})
     job = {**admin.expect(200, "GET", jobs + "/a"), "status": {"ready": 1}}
     admin.expect(422, "PUT", jobs + "/a/status", job)
     controller = {"Impersonate-User": "system:serviceaccount:kube-system:job-controller"}
-    admin.expect(either(422, 200), "PUT", jobs + "/a/status", job, headers=controller)
+    admin.expect(422, "PUT", jobs + "/a/status", job, headers=controller)
 
 
 def test_anonymous_requests_are_unauthenticated(admin, either):

@@ -215,7 +215,7 @@ def test_the_builtin_kubectl_agrees_with_kubectl(user, api):
     user.kubectl("apply -f map.yaml")
     assert user.skiff("kubectl diff -f map.yaml").stdout == ""
     user.kubectl("create ingress web --rule=a.localhost/*=web:80,tls=secret --rule=/old=absent:http")
-    api.wait("ingress", "web", lambda ingress: "127.0.0.1" in str(ingress["status"]))
+    api.wait("ingress", "web", lambda ingress: len(ingress["status"]["loadBalancer"].get("ingress", [])) == 2)
     assert (
         user.skiff("kubectl describe ingress web").stdout.split() == user.kubectl("describe ingress web").stdout.split()
     )
@@ -250,7 +250,7 @@ def test_unusable_arguments_are_refused_and_change_nothing(user):
 
 
 def check_down_leaves_nothing(user):
-    marks = [state_dir(directory).rpartition("-")[2] for directory in user.clusters.iterdir()]
+    marks = [state_dir(directory).rpartition("-")[2] for directory in user.clusters.glob("[!.]*")]
 
     def groups():
         return sum(count_groups(f"skiff-up-*-{mark}") for mark in marks)
@@ -258,6 +258,8 @@ def check_down_leaves_nothing(user):
     assert user.uid != 0 or groups(), "the cgroups of the running clusters are not found"
     user.skiff("down --all")
     assert "No clusters" in user.skiff("ls").stdout
+    assert not list(user.clusters.glob("[!.]*"))
+    user.skiff("cache prune")
     assert not user.clusters.exists()
     assert not processes(user.clusters)
     assert str(user.home) not in text_of("/proc/self/mounts")

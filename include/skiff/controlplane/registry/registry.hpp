@@ -94,7 +94,6 @@ struct WriteContext {
   std::function<Task<Result<void>>(Revision)> authorize_revision;
   // For a dry run: namespaces and ServiceAccounts that admission uses if the store lacks them.
   std::vector<ItemPtr> assumed_objects;
-  bool in_process = true;  // false for a request over HTTP
   bool dry_run = false;
   // Store the object's managedFields as given, without making `manager` the owner of its changes.
   bool keep_managed_fields = false;
@@ -212,6 +211,7 @@ struct Options {
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
   std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };
 
@@ -244,7 +244,8 @@ class Registry {
   Task<Result<Value>> admit_unstored(Operation operation, Target target, Value object,
                                      WriteContext context);
 
-  // Writes. One whose caller is cancelled takes effect whole or not at all.
+  // Writes. One whose caller is cancelled takes effect whole or not at all, except that a pod's
+  // deletion may stop after the pod was marked.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);
   Task<Result<Written>> update(Target target, Value object, WriteContext context);
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,

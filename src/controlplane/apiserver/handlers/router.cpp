@@ -56,6 +56,12 @@ void warn_about_deprecation(Context& c) {
   if (!warning.empty()) c.warnings.push_back(warning);
 }
 
+// A namespaced object needs a namespace in its path, and a cluster-scoped one must have none.
+bool matches_scope(const api::Resource& resource, const RequestInfo& info) {
+  if (!resource.namespaced || !info.ns.empty()) return resource.namespaced != info.ns.empty();
+  return info.name.empty() && (!resource.custom || info.verb == "list" || info.verb == "watch");
+}
+
 bool is_long_running(const Context& c) {
   if (!c.resource) return false;
   const std::string& sub = c.info.subresource;
@@ -79,11 +85,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
   }
   if (c.info.is_resource) {
     c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);
-    // A namespaced object needs a namespace in its path, and a cluster-scoped one must have none.
-    const bool misplaced =
-        c.resource &&
-        (c.resource->namespaced ? c.info.ns.empty() && !c.info.name.empty() : !c.info.ns.empty());
-    if (misplaced) c.resource = {};
+    if (c.resource && !matches_scope(*c.resource, c.info)) c.resource = {};
     warn_about_deprecation(c);
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }
@@ -114,7 +116,7 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
   } else {
     result = co_await handlers_.non_resource.serve(&c);
   }
-  http::Response response = result ? std::move(*result) : status_response(result.error());
+  http::Response response = result ? std::move(*result) : error_response(c, result.error());
   // A failed request may name any resource, and its response is not a list.
   if (result && c.info.verb == "list") {
     flow_control_.record_list(c.info.resource, http::total_size(response.body));
@@ -167,6 +169,8 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
     done = session.error();
   } else if (c->info.subresource == "log") {
     done = co_await handlers_.pod_log.serve(c.get(), exchange);
+  } else if (c->request.query.has("dryRun")) {
+    done = bad_request("dryRun is not supported");
   } else {
     Result<api::Value> options = co_await admit_connection(&registry_, c.get());
     if (!options) {

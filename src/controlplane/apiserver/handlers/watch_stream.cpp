@@ -63,6 +63,9 @@ class WatchSocket {
 Task<Result<std::unique_ptr<WatchSocket>>> WatchSocket::accept(Env env, Context* c,
                                                                http::Exchange* exchange,
                                                                Encoding encoding) {
+  // As upstream, any origin is accepted, but there must be one.
+  if (c->request.headers.get("Origin").empty())
+    co_return Error{Code::forbidden, "a watch over WebSocket needs an Origin header"};
   // A watch has no subprotocol of its own. A client that sends its token as one must offer another
   // for the server to confirm.
   const auto offers = http::offers_of(c->request.headers, "Sec-WebSocket-Protocol");
@@ -360,6 +363,7 @@ Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, R
   w.options.resource_version_match = q.get("resourceVersionMatch");
   w.options.label_selector = q.get("labelSelector");
   w.options.field_selector = q.get("fieldSelector");
+  w.options.continue_token = q.get("continue");
   if (!c.info.name.empty()) {  // /api/v1/watch/.../NAME
     // The authorized name is escaped and comes first, so that no other text can alter its term.
     api::FieldSelector named;
@@ -408,7 +412,9 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
     co_await registry_.store().page_in(registry::key_range(target), 0, detail);
   }
   auto watcher = allowed ? registry_.watch(target, request.options, detail) : allowed.error();
-  if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
+  // A resourceVersion that is too old or too new is reported as an event.
+  if (!watcher && watcher.error().code != Code::expired && watcher.error().code != Code::timeout)
+    co_return watcher.error();
   std::unique_ptr<WatchSocket> socket;
   if (http::is_websocket_request(c->request)) {
     SKIFF_CO_TRY(socket, co_await WatchSocket::accept(env_, c, exchange, format.form.encoding));

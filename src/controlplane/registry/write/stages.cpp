@@ -1,4 +1,5 @@
 // make_plan(): the stages of planning, and the webhook calls between them.
+#include "skiff/api/crd.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
@@ -50,6 +51,15 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
 constexpr std::size_t kExpansion = 4;  // from JSON to a document
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
 
+// As upstream, webhooks and policies do not see the deletion of a terminating CRD's objects. Their
+// operator has often been removed together with the CRD.
+bool is_definition_cleanup(const Write& write, const WriteContext& context) {
+  const api::CompiledCrd* crd = write.target.resource->custom;
+  return crd && crd->terminating && write.type == Write::Type::remove && context.user &&
+         context.user->name ==
+             "system:serviceaccount:kube-system:customresourcedefinition-controller";
+}
+
 // The CRD may have changed since the request was routed, or before that without this server
 // knowing. An outdated schema would silently prune new fields.
 Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
@@ -97,6 +107,7 @@ Result<bool> renew(Core& core, Write& write, const WriteContext& context, Plan& 
     if (!current || (*current)->created != plan.replaces->created) return false;
     plan.op.reset();
     plan.removed = false;
+    plan.continuation.reset();
     SKIFF_CHECK(evaluate(core, write, context, plan));
     return true;
   }
@@ -147,7 +158,7 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
     if (plan.validation.suspended) return {};
   }
   if (plan.creates_with_version) {
-    return bad_request("resourceVersion should not be set on objects to be created");
+    return Error{Code::internal, "resourceVersion should not be set on objects to be created"};
   }
   if (write.target.resource->custom) SKIFF_CHECK(to_storage(write.target, plan));
   stage = Stage::done;
@@ -186,11 +197,12 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   if (plan->op) {
     SKIFF_CO_TRY(const bool renewed, renew(*core, *write, *context, *plan));
     if (renewed) co_return Result<void>();
-    *plan = Plan();
+    *plan = Plan{.was_too_large = plan->was_too_large};
   }
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
-  plan->validation.with_hooks = needs_external_admission(*core, *write);
+  plan->validation.with_hooks = !plan->admitted && !is_definition_cleanup(*write, *context) &&
+                                needs_external_admission(*core, *write);
   if (target.resource->custom && write->type != Write::Type::create) {
     SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
   }

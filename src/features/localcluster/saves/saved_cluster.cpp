@@ -13,6 +13,7 @@
 #include <functional>
 #include <set>
 
+#include "cluster_network.hpp"
 #include "host_ports.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
@@ -86,7 +87,7 @@ class Freezer {
     const TimePoint deadline = clock.now() + wait;
     // Ends with a pass that finds the processes of the previous one, and all of them suspended.
     for (std::vector<pid_t> previous;; ::usleep(1'000)) {
-      const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
+      const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
@@ -103,7 +104,7 @@ class Freezer {
 
   // Children first, so that their parents find them running.
   void thaw() {
-    const std::vector<pid_t> tree = cmdutil::process_tree(supervisor_);
+    const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
     for (auto pid = tree.rbegin(); pid != tree.rend(); ++pid) {
       if (stopped_.contains(*pid)) ::kill(*pid, SIGCONT);
     }
@@ -325,8 +326,8 @@ Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& c
         run_as_cluster_root([&] { return sys::copy_tree(server_dir, staged + "/node-1", kept); }));
   }
   const auto of_host = [](const sys::TreeEntry& entry) {
-    return entry.path == "proxy.env" || entry.path == kPortRecordsFile ? sys::Transfer::share
-                                                                       : sys::Transfer::skip;
+    const bool is_address = entry.path == kPortRecordsFile || entry.path == kNetworkRecordFile;
+    return entry.path == "proxy.env" || is_address ? sys::Transfer::share : sys::Transfer::skip;
   };
   SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, of_host));
   if (!keeps_keys) return std::optional<store::Revision>();
