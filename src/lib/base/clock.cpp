@@ -141,10 +141,10 @@ bool read_char(std::string_view text, std::size_t& pos, char c) {
   return true;
 }
 
-// The fraction after the point, in microseconds; further digits are dropped.
+// The fraction after the point or comma, in microseconds; further digits are dropped.
 bool read_fraction(std::string_view text, std::size_t& pos, int& micros) {
   micros = 0;
-  if (pos >= text.size() || text[pos] != '.') return true;
+  if (pos >= text.size() || (text[pos] != '.' && text[pos] != ',')) return true;
   ++pos;
   int scale = 100'000;
   const std::size_t start = pos;
@@ -154,7 +154,7 @@ bool read_fraction(std::string_view text, std::size_t& pos, int& micros) {
   return pos > start;
 }
 
-// "Z" or "+hh:mm", as seconds east of UTC.
+// "Z" or "+hh:mm", as seconds east of UTC. The limits are Go's.
 bool read_offset(std::string_view text, std::size_t& pos, int& seconds) {
   seconds = 0;
   if (pos >= text.size()) return false;
@@ -163,8 +163,8 @@ bool read_offset(std::string_view text, std::size_t& pos, int& seconds) {
   int hours = 0;
   int minutes = 0;
   if ((sign != '+' && sign != '-') || !read_number(text, pos, 2, hours) ||
-      !read_char(text, pos, ':') || !read_number(text, pos, 2, minutes) || hours > 23 ||
-      minutes > 59) {
+      !read_char(text, pos, ':') || !read_number(text, pos, 2, minutes) || hours > 24 ||
+      minutes > 60) {
     return false;
   }
   seconds = (hours * 60 + minutes) * 60 * (sign == '-' ? -1 : 1);
@@ -182,8 +182,8 @@ Result<WallTime> parse_time(std::string_view text) {
   const bool well_formed =
       read_number(text, pos, 4, y) && read_char(text, pos, '-') && read_number(text, pos, 2, mo) &&
       read_char(text, pos, '-') && read_number(text, pos, 2, d) && read_char(text, pos, 'T') &&
-      read_number(text, pos, 2, h) && read_char(text, pos, ':') && read_number(text, pos, 2, mi) &&
-      read_char(text, pos, ':') && read_number(text, pos, 2, s) &&
+      read_number(text, pos, text.find(':') == pos + 1 ? 1 : 2, h) && read_char(text, pos, ':') &&
+      read_number(text, pos, 2, mi) && read_char(text, pos, ':') && read_number(text, pos, 2, s) &&
       read_fraction(text, pos, micros) && read_offset(text, pos, offset) && pos == text.size();
   const std::chrono::year_month_day date{std::chrono::year(y),
                                          std::chrono::month(static_cast<unsigned>(mo)),

@@ -50,6 +50,9 @@ bool IpAddress::unspecified() const noexcept {
 std::string IpAddress::to_string() const {
   std::array<char, INET6_ADDRSTRLEN> text{};
   inet_ntop(v6 ? AF_INET6 : AF_INET, bytes.data(), text.data(), text.size());
+  // The C library writes ::1.2.3.4, where Go and RFC 5952 have dots only for IPv4-mapped addresses.
+  if (v6 && !v4_mapped() && std::ranges::count(text, '.') > 0)
+    return fmt::format("::{:x}:{:x}", 256 * bytes[12] + bytes[13], 256 * bytes[14] + bytes[15]);
   return text.data();
 }
 
