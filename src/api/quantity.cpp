@@ -172,8 +172,9 @@ struct Parts {
 };
 
 Result<Parts> split_quantity(std::string_view text) {
+  if (text.empty()) return format_error();
   Parts parts;
-  if (!text.empty() && (text[0] == '-' || text[0] == '+')) {
+  if (text[0] == '-' || text[0] == '+') {
     parts.negative = text[0] == '-';
     text.remove_prefix(1);
   }
@@ -192,12 +193,16 @@ Result<Parts> split_quantity(std::string_view text) {
     text.remove_prefix(1);
     parts.fraction_digits = digits_of();
   }
-  if (!has_integer_digits && parts.fraction_digits.empty()) return format_error();
   const auto suffix = parse_suffix(text);
   if (!suffix) {
     if (!looks_like_suffix(text)) return format_error();
     return Error{Code::bad_request, "unable to parse quantity's suffix"};
   }
+  // Upstream reads "Gi" and "+" as zero, but only on its fast path.
+  constexpr int kMaxFastBinary = 40;
+  if (!has_integer_digits && parts.fraction_digits.empty() &&
+      (suffix->binary > kMaxFastBinary || suffix->decimal < -kNanoDigits))
+    return format_error();
   parts.suffix = *suffix;
   return parts;
 }

@@ -6,6 +6,7 @@
 #include <map>
 #include <mutex>
 
+#include "go_pattern.hpp"
 #include "skiff/lib/base/offload.hpp"
 
 namespace skiff::api {
@@ -78,7 +79,8 @@ std::unique_ptr<const re2::RE2> compile_within(std::string_view pattern, RegexUs
   options.set_max_mem(static_cast<std::int64_t>(max_bytes));
   options.set_dot_nl(use == RegexUse::route || use == RegexUse::byte_route);
   if (use == RegexUse::byte_route) options.set_encoding(re2::RE2::Options::EncodingLatin1);
-  return std::make_unique<const re2::RE2>(re2::StringPiece(pattern.data(), pattern.size()),
+  const bool is_go = use == RegexUse::schema || use == RegexUse::expression;
+  return std::make_unique<const re2::RE2>(is_go ? re2_spelling(pattern) : std::string(pattern),
                                           options);
 }
 

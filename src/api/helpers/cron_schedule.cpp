@@ -6,6 +6,7 @@
 #include <array>
 #include <bit>
 #include <charconv>
+#include <cmath>
 #include <span>
 #include <string>
 #include <vector>
@@ -184,39 +185,44 @@ std::optional<CivilMinute> Schedule::next(CivilMinute m) const {
 Result<Duration> parse_go_duration(std::string_view text) {
   struct Unit {
     std::string_view name;
-    double nanoseconds;
+    std::uint64_t nanoseconds;
   };
   static constexpr std::array<Unit, 8> kUnits{{{"ns", 1},
-                                               {"us", 1e3},
-                                               {"µs", 1e3},
-                                               {"μs", 1e3},
-                                               {"ms", 1e6},
-                                               {"s", 1e9},
-                                               {"m", 6e10},
-                                               {"h", 3.6e12}}};
+                                               {"us", 1'000},
+                                               {"µs", 1'000},
+                                               {"μs", 1'000},
+                                               {"ms", 1'000'000},
+                                               {"s", 1'000'000'000},
+                                               {"m", 60'000'000'000},
+                                               {"h", 3'600'000'000'000}}};
   const Error bad = bad_request("time: invalid duration \"" + std::string(text) + "\"");
   std::string_view rest = text;
   const bool negative = rest.starts_with('-');
   if (negative || rest.starts_with('+')) rest.remove_prefix(1);
   if (rest == "0") return Duration{};
   if (rest.empty()) return bad;
-  double sum = 0;
+  const std::uint64_t limit = (std::uint64_t{1} << 63U) - (negative ? 0 : 1);
+  std::uint64_t sum = 0;
   while (!rest.empty()) {
-    const std::size_t digits = std::min(rest.find_first_not_of("0123456789."), rest.size());
-    double value = 0;
-    const auto [at, error] =
-        std::from_chars(rest.data(), rest.data() + digits, value, std::chars_format::fixed);
-    if (digits == 0 || error != std::errc{} || at != rest.data() + digits) return bad;
-    rest.remove_prefix(digits);
+    std::string_view fraction = rest.substr(0, rest.find_first_not_of("0123456789."));
+    rest.remove_prefix(fraction.size());
+    const std::string_view whole = next_token(fraction, '.');
     const std::size_t letters = std::min(rest.find_first_of("0123456789."), rest.size());
     const auto unit = std::ranges::find(kUnits, rest.substr(0, letters), &Unit::name);
-    if (unit == kUnits.end()) return bad;
     rest.remove_prefix(letters);
-    sum += value * unit->nanoseconds;
+    const auto count =
+        parse_integer<std::uint64_t>(whole.empty() && !fraction.empty() ? "0" : whole);
+    if (unit == kUnits.end() || !count || fraction.find('.') != fraction.npos) return bad;
+    // Go rounds a fraction in this order, which can lose a nanosecond.
+    constexpr std::size_t kMaxDigits = 18;
+    fraction = fraction.substr(0, kMaxDigits);
+    const double step = static_cast<double>(unit->nanoseconds) / std::pow(10.0, fraction.size());
+    const double part = static_cast<double>(parse_integer(fraction).value_or(0)) * step;
+    if (*count > (limit - sum) / unit->nanoseconds) return bad;
+    sum += *count * unit->nanoseconds + static_cast<std::uint64_t>(part);
+    if (sum > limit) return bad;
   }
-  if (sum >= 9.2e18) return bad;
-  const Duration out(static_cast<std::int64_t>(sum));
-  return negative ? -out : out;
+  return Duration(static_cast<std::int64_t>(negative ? 0 - sum : sum));
 }
 
 std::string format_go_duration(Duration duration) {

@@ -109,14 +109,13 @@ TEST_CASE("invalid quantities are rejected") {
     std::string_view error;
   };
   const Row rows[] = {
-      {"", format},       {".", format},       {"-", format},      {"+", format},
-      {"abc", format},    {"1.1.M", format},   {"1+1.0M", format}, {"0.1mi", suffix},
-      {"0.1am", format},  {"aoeu", format},    {".5i", suffix},    {"1i", suffix},
-      {"-3.01i", suffix}, {"-3.01e-", suffix}, {" 1", format},     {"1 ", format},
-      {"1 Gi", format},   {"1ki", suffix},     {"1KI", format},    {"1K", suffix},
-      {"1e", suffix},     {"1e3k", format},    {"1Kib", format},   {"1e3.5", format},
-      {"1Gi1", suffix},   {"--1", format},     {"1e+-3", format},  {"0x1", format},
-      {"1,5", format},    {"Mi", format},
+      {"", format},        {"Pi", format},     {"e-10", format},  {"abc", format},
+      {"1.1.M", format},   {"1+1.0M", format}, {"0.1mi", suffix}, {"0.1am", format},
+      {"aoeu", format},    {".5i", suffix},    {"1i", suffix},    {"-3.01i", suffix},
+      {"-3.01e-", suffix}, {" 1", format},     {"1 ", format},    {"1 Gi", format},
+      {"1ki", suffix},     {"1KI", format},    {"1K", suffix},    {"1e", suffix},
+      {"1e3k", format},    {"1Kib", format},   {"1e3.5", format}, {"1Gi1", suffix},
+      {"--1", suffix},     {"1e+-3", format},  {"0x1", format},   {"1,5", format},
   };
   for (const Row& row : rows) {
     INFO(row.in);
@@ -132,6 +131,8 @@ TEST_CASE("invalid quantities are rejected") {
   CHECK(Quantity::parse("1e-99999999999999999999").error().message == suffix);
   CHECK(Quantity::parse("1e-9999999")->to_string() == "1e-9");
   CHECK(Quantity::parse("0e99999999")->zero());
+  for (const char* text : {".", "-", "+", "Mi", "e3"})
+    CHECK(Quantity::canonicalize(text).value() == "0");
 }
 
 TEST_CASE("values are rounded away from zero and saturate") {
