@@ -2,9 +2,9 @@
 // admission policies. Implements cel-spec's language definition and the libraries described in
 // "Common Expression Language in Kubernetes".
 //
-// compile() reports errors in an expression before it is stored. evaluate() runs it on JSON
-// documents within a cost budget, which guarantees termination. Programs are immutable and may be
-// evaluated from any thread.
+// check() in cel_types.hpp decides whether an expression may be stored, and compile() reads one
+// that is stored. evaluate() runs it on JSON documents within a cost budget, which guarantees
+// termination. Programs are immutable and may be evaluated from any thread.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +19,7 @@
 
 namespace skiff::api::cel {
 
+struct Analysis;
 struct Node;
 struct Variable;
 struct VariableCache;
@@ -62,15 +63,16 @@ inline constexpr ErrorReason kNoOverload{"CelNoOverload"};
 
 class Program {
  public:
-  // Compiles an expression that may refer to `variables`. Fails with bad_request in upstream's
-  // wording, `ERROR: <input>:1:9: undeclared reference to 'x' (in container '')`, followed by a
-  // position marker. Limits: 16 KB of text and a nesting depth of 64.
+  // Compiles a stored expression that may refer to `variables`. It may have type errors, which fail
+  // when they are evaluated, and whatever else 0.1.0 accepted beyond upstream, such as math.abs().
+  // Fails with bad_request in upstream's wording, `ERROR: <input>:1:9: undeclared reference to 'x'
+  // (in container '')`, followed by a position marker. Limits: 100,000 characters and 250 levels.
   static Result<Program> compile(std::string_view text, const std::set<std::string>& variables);
 
   // Returns the result as JSON: timestamps, durations and quantities in their API format, optionals
-  // as their value or null. Subtracts the cost from `budget`. Fails with bad_request if an
-  // operation fails (`no such key: x`), and with too_large if the cost exceeds `budget` or
-  // kExpressionBudget.
+  // as their value or null, bytes in base64. Subtracts the cost from `budget`. Fails with
+  // bad_request if an operation fails (`no such key: x`), and with too_large if the cost exceeds
+  // `budget` or kExpressionBudget.
   Result<Value> evaluate(const Bindings& bindings, std::uint64_t& budget) const;
   Result<Value> evaluate(const Bindings& bindings) const {
     std::uint64_t budget = kExpressionBudget;
@@ -79,13 +81,19 @@ class Program {
 
   // Returns true if the expression refers to `variable`.
   bool uses(std::string_view variable) const;
+  // Whether a result needs the types of the variables, as the sum of an empty list does. Only the
+  // program of check() knows them.
+  bool depends_on_types() const { return depends_on_types_; }
   const Node& root() const { return *root_; }
   const std::string& text() const { return text_; }
+
+  Program(std::string_view text, std::shared_ptr<const Node> root, Analysis analysis);
 
  private:
   std::string text_;
   std::shared_ptr<const Node> root_;
   std::set<std::string, std::less<>> used_;
+  bool depends_on_types_ = false;
 };
 
 // Returns the result of a messageExpression, or "" unless it is a single line of at most 5 KB.

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/cel.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
 
@@ -32,7 +33,7 @@ struct Type {
     bytes,
     duration,
     timestamp,
-    type,
+    type,       // inner: the type that it names, if known
     list,       // inner: the elements
     map,        // inner: keys and values
     object,     // has `fields`, or is an opaque library type
@@ -40,7 +41,7 @@ struct Type {
     parameter,  // type parameter in a function signature
   };
   Kind kind = Kind::dyn;
-  std::string name;  // set for objects and parameters
+  std::string name;  // identifies an object type or a parameter
   std::vector<TypePtr> inner;
   std::map<std::string, TypePtr, std::less<>> fields;  // keyed by CEL field name
 
@@ -60,19 +61,42 @@ TypePtr type_of(const api::Type& type);
 // Returns a type without inner types or fields.
 TypePtr plain_type(Type::Kind kind);
 TypePtr optional_type(TypePtr inner);
+TypePtr container_type(Type::Kind kind, std::vector<TypePtr> inner);
+TypePtr object_type(std::string name, std::map<std::string, TypePtr, std::less<>> fields = {});
+// An operation in the result of a mutating policy.
+TypePtr json_patch_type();
 
 using Variables = std::map<std::string, TypePtr, std::less<>>;
+
+// The variables of admission policies and match conditions, without `params` and `variables`.
+// `object` and `oldObject` are dyn.
+const Variables& admission_variables();
+// The type that a policy's variable has in later expressions: dyn, unless it is plain data.
+TypePtr type_of_variable(const TypePtr& result);
+// `user` in an AuthenticationConfiguration, and `request` in an AuthorizationConfiguration.
+TypePtr user_type();
+TypePtr access_review_type();
+
+// What an expression may use beyond Kubernetes' base environment.
+enum class Extension : std::uint8_t {
+  none,
+  device_selector,  // cel.bind()
+  mutation,         // Object{}, JSONPatch{} and jsonpatch.escapeKey()
+};
 
 struct Checked {
   TypePtr type;                // result type
   std::uint64_t max_cost = 0;  // worst-case cost, in budget units
+  Program program;
 };
-// The reason of a check() that fails because an object type lacks a selected field.
-inline constexpr ErrorReason kUndefinedField{"CelUndefinedField"};
 
-// Type-checks an expression over `variables` and estimates its cost. Fails with bad_request if
-// Program::compile rejects it or on a type error, with the position and in upstream's wording:
-// `found no matching overload for '_+_' applied to '(int, string)'`.
-Result<Checked> check(std::string_view text, const Variables& variables);
+// Compiles a new expression over `variables` as upstream does, and estimates its cost. Fails with
+// bad_request on a syntax error, a type error, or an invalid constant such as a pattern or a
+// duration, with the position and mostly in upstream's wording: `found no matching overload for
+// '_+_' applied to '(int, string)'`.
+Result<Checked> check(std::string_view text, const Variables& variables,
+                      Extension extension = Extension::none);
+// Fails with bad_request unless the result has exactly this type. Dyn is no other type.
+Result<void> expect_result(const Checked& checked, const Type& expected);
 
 }  // namespace skiff::api::cel

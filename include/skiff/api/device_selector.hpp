@@ -16,7 +16,7 @@
 namespace skiff::api {
 
 namespace cel {
-struct Node;
+class Program;
 }
 
 class DeviceSelector {
@@ -34,7 +34,7 @@ class DeviceSelector {
                        std::size_t* cost = nullptr) const;
 
  private:
-  std::shared_ptr<const cel::Node> root_;
+  std::shared_ptr<const cel::Program> program_;
 };
 
 }  // namespace skiff::api

@@ -2,8 +2,8 @@
 
 #include <cmath>
 
+#include "cel/functions.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -17,18 +17,6 @@ struct Escape {
 };
 constexpr Escape kEscapes[] = {
     {"__underscores__", "__"}, {"__dot__", "."}, {"__dash__", "-"}, {"__slash__", "/"}};
-
-// These are tokens of the grammar, so only their escaped form selects a field.
-bool is_keyword(std::string_view name) {
-  return name == "true" || name == "false" || name == "null" || name == "in";
-}
-
-bool is_reserved_word(std::string_view name) {
-  static constexpr std::string_view kReserved[] = {
-      "as",  "break", "const",   "continue",  "else",   "for", "function", "if",   "import",
-      "let", "loop",  "package", "namespace", "return", "var", "void",     "while"};
-  return std::ranges::find(kReserved, name) != std::end(kReserved);
-}
 
 // "my__dash__field" is "my-field", "__if__" is "if".
 std::string unescape(const std::string& name) {
@@ -58,6 +46,11 @@ std::optional<double> number(const Data& d) {
   if (const auto* u = d.get<Unsigned>()) return static_cast<double>(u->value);
   if (const auto* f = d.get<double>()) return *f;
   return std::nullopt;
+}
+
+std::uint64_t magnitude(const Data& d) {
+  const auto* u = d.get<Unsigned>();
+  return u ? u->value : static_cast<std::uint64_t>(*d.get<std::int64_t>());
 }
 
 template <class T>
@@ -98,10 +91,12 @@ std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(
 
 Data parse_formatted_string(const String& text, std::string_view format) {
   if (format == "duration") {
-    if (const auto duration = parse_cel_duration(text)) return Data(*duration);
+    if (const auto duration = parse_schema_duration(text)) return Data(*duration);
   } else if (format == "date-time" || format == "date") {
-    if (const auto time = parse_time(format == "date" ? text + "T00:00:00Z" : text))
-      return Data(Timestamp{*time});
+    if (const auto time = parse_timestamp(format == "date" ? text + "T00:00:00Z" : text))
+      return Data(*time);
+    // 0.1.0 stored times without a zone, which upstream reads as UTC.
+    if (const auto time = parse_timestamp(text + "Z")) return Data(*time);
   } else if (format == "byte") {
     if (auto bytes = base64_decode(text)) return Data(Bytes{std::move(*bytes)});
   }
@@ -201,9 +196,9 @@ Value to_json_value(const Data& d) {
   if (const auto* u = d.get<Unsigned>()) return u->value;
   if (const auto* f = d.get<double>()) return *f;
   if (const auto* s = d.get<std::string>()) return *s;
-  if (const auto* s = d.get<Bytes>()) return s->value;
+  if (const auto* s = d.get<Bytes>()) return base64_encode(s->value);
   if (const auto* s = d.get<DurationValue>()) return format_cel_duration(*s);
-  if (const auto* m = d.get<Timestamp>()) return format_time(m->value);
+  if (const auto* m = d.get<Timestamp>()) return format_timestamp(*m);
   if (const auto* t = d.get<TypeName>()) return t->value;
   if (const auto* o = d.get<Optional>()) return o->value ? to_json_value(*o->value) : Value();
   if (const auto* j = d.get<Json>()) return *j->value;
@@ -242,6 +237,10 @@ const Opaque* opaque_of(const Data& data, Opaque::Kind kind) {
   const auto* t = data.get<std::shared_ptr<const Opaque>>();
   return t && (*t)->kind == kind ? t->get() : nullptr;
 }
+
+bool is_number(const Data& d) { return number(d).has_value(); }
+
+bool is_index(const Data& d) { return is_number(d) || d.is<std::string>() || d.is<bool>(); }
 
 bool is_list(const Data& d) {
   const auto* j = d.get<Json>();
@@ -337,8 +336,18 @@ std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& nam
     // A field that is null counts as absent; a map's entry does not.
     return found && found->is_null() ? nullptr : found;
   }
-  auto found = lookup(map, Data(name));
-  return found || schema || !has_escapes ? found : lookup(map, Data(unescape(name)));
+  return lookup(map, Data(name));
+}
+
+bool is_keyword(std::string_view name) {
+  return name == "true" || name == "false" || name == "null" || name == "in";
+}
+
+bool is_reserved_word(std::string_view name) {
+  static constexpr std::string_view kReserved[] = {
+      "as",  "break", "const",   "continue",  "else",   "for", "function", "if",   "import",
+      "let", "loop",  "package", "namespace", "return", "var", "void",     "while"};
+  return std::ranges::find(kReserved, name) != std::end(kReserved);
 }
 
 std::string declared_name(const std::string& selected) {
@@ -369,10 +378,7 @@ std::optional<std::string> escaped(std::string_view field) {
 
 bool equal(const Data& a, const Data& b) {
   charge_visit();
-  if (a.is<std::int64_t>() && b.is<std::int64_t>()) {
-    return *a.get<std::int64_t>() == *b.get<std::int64_t>();
-  }
-  if (const auto x = number(a), y = number(b); x && y) return *x == *y;
+  if (is_number(a)) return compare(a, b) == 0;
   if (is_list(a) && is_list(b)) return equal_lists(a, b);
   if (is_map(a) && is_map(b)) {
     if (size_of(a) != size_of(b)) return false;
@@ -393,6 +399,7 @@ bool equal(const Data& a, const Data& b) {
   if (const auto c = compare(a, b)) return *c == 0;
   if (const auto* x = a.get<std::shared_ptr<const Opaque>>()) {
     const Opaque& y = **b.get<std::shared_ptr<const Opaque>>();
+    if (const auto c = compare_opaque(**x, y)) return *c == 0;
     return (*x)->kind == y.kind && (*x)->text == y.text;
   }
   return false;
@@ -402,22 +409,20 @@ std::optional<int> compare(const Data& a, const Data& b) {
   if (a.is<std::int64_t>() && b.is<std::int64_t>()) {
     return order(*a.get<std::int64_t>(), *b.get<std::int64_t>());
   }
-  if (const auto x = number(a), y = number(b); x && y) return order(*x, *y);
+  if (const auto x = number(a), y = number(b); x && y) {
+    if (std::isnan(*x) || std::isnan(*y)) return std::nullopt;
+    // Integers that are equal as doubles have the same sign, and may still differ.
+    const bool exact = *x != *y || a.is<double>() || b.is<double>();
+    return exact ? order(*x, *y) : order(magnitude(a), magnitude(b));
+  }
   if (a.v.index() != b.v.index()) return std::nullopt;
   charge_visit(std::min(text_bytes(a), text_bytes(b)) / 8);
   if (const auto* x = a.get<bool>()) return order(*x, *b.get<bool>());
   if (const auto* x = a.get<std::string>()) return order(*x, *b.get<std::string>());
   if (const auto* x = a.get<Bytes>()) return order(x->value, b.get<Bytes>()->value);
   if (const auto* x = a.get<DurationValue>()) return order(x->value, b.get<DurationValue>()->value);
-  if (const auto* x = a.get<Timestamp>()) return order(x->value, b.get<Timestamp>()->value);
-  const Opaque* x = opaque_of(a, Opaque::Kind::quantity);
-  const Opaque* y = opaque_of(b, Opaque::Kind::quantity);
-  if (x && y) {
-    WorkMeter::charge(WorkMeter::kPerCostUnit);
-    const auto left = Quantity::parse(x->text);
-    const auto right = Quantity::parse(y->text);
-    if (left && right) return *left < *right ? -1 : *right < *left ? 1 : 0;
-  }
+  if (const auto* x = a.get<Timestamp>(), *y = b.get<Timestamp>(); x)
+    return order(std::pair(x->seconds, x->nanos), std::pair(y->seconds, y->nanos));
   return std::nullopt;
 }
 
@@ -451,20 +456,6 @@ std::string type_name(const Data& d) {
     default:
       return "kubernetes.authorization.Authorizer";
   }
-}
-
-std::optional<DurationValue> parse_cel_duration(std::string_view text) {
-  const Result<Duration> parsed = parse_go_duration(text);
-  return parsed ? std::optional(DurationValue{*parsed}) : std::nullopt;
-}
-
-std::string format_cel_duration(DurationValue duration) {
-  const std::int64_t nanos = duration.value.count();
-  std::string out = fmt::format("{}{}.{:09}", nanos < 0 ? "-" : "", std::abs(nanos / 1'000'000'000),
-                                std::abs(nanos % 1'000'000'000));
-  while (out.back() == '0') out.pop_back();
-  if (out.back() == '.') out.pop_back();
-  return out + "s";
 }
 
 }  // namespace skiff::api::cel

@@ -28,7 +28,9 @@ struct DurationValue {
   std::chrono::nanoseconds value{};
 };
 struct Timestamp {
-  WallTime value{};
+  std::chrono::sys_seconds seconds{};
+  std::int32_t nanos = 0;   // 0 to 999,999,999
+  std::int32_t offset = 0;  // seconds east of UTC; only string() shows it
 };
 struct TypeName {
   std::string value;
@@ -59,6 +61,9 @@ struct Opaque {
   Kind kind = Kind::quantity;
   std::string text;
   std::map<std::string, std::string, std::less<>> parts;
+  Quantity amount = {};
+  // Of a quantity that upstream holds as an integer times a power of ten: that exponent.
+  std::optional<int> scale = std::nullopt;
 };
 
 struct Data {
@@ -123,6 +128,9 @@ Data make_optional(Data value);
 Data make_opaque(Opaque value);
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind);
 
+bool is_number(const Data& data);
+// Whether `a[data]` is allowed for some `a`: numbers, strings and booleans.
+bool is_index(const Data& data);
 // For lists and maps, whether computed or part of a document.
 bool is_list(const Data& data);
 bool is_map(const Data& data);
@@ -135,9 +143,13 @@ Entry entry_of(const Data& map, std::size_t index);  // below size_of()
 std::size_t size_of(const Data& data);
 // The value under a key; null when there is none.
 std::shared_ptr<const Data> lookup(const Data& map, const Data& key);
-// Looks up a field by its escaped CEL name (`__dash__`, `__if__`).
+// The same for a field. If a schema declares it, the name is escaped (`__dash__`, `__if__`).
 std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& name);
 
+// These are tokens of the grammar, so only their escaped form selects a field.
+bool is_keyword(std::string_view name);
+// These may name a field, but no variable or function.
+bool is_reserved_word(std::string_view name);
 // Returns a field's escaped CEL name, or nullopt if it is not accessible.
 std::optional<std::string> escaped(std::string_view field);
 // Returns the key in Type::fields for a selected name. Reserved words need not be escaped.
@@ -149,7 +161,10 @@ bool equal(const Data& a, const Data& b);
 std::optional<int> compare(const Data& a, const Data& b);
 std::string type_name(const Data& data);
 
-std::optional<DurationValue> parse_cel_duration(std::string_view text);  // "1h30m", "1.5s"
-std::string format_cel_duration(DurationValue duration);                 // "5400s"
+std::optional<Timestamp> parse_timestamp(std::string_view text);  // RFC 3339
+std::string format_timestamp(Timestamp time);
+// Also in the words that OpenAPI's format has: "1h30m", "2d", "3 weeks".
+std::optional<DurationValue> parse_schema_duration(std::string_view text);
+std::string format_cel_duration(DurationValue duration);  // "5400s"
 
 }  // namespace skiff::api::cel

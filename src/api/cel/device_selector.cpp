@@ -46,29 +46,27 @@ const cel::Variables& variables() {
   return all;
 }
 
-Data opaque(cel::Opaque::Kind kind, const std::string& text) {
-  return cel::make_opaque({kind, text, {}});
-}
-
-Data attribute_value(resourcev1::DeviceAttribute attribute) {
-  if (attribute.has_version()) return opaque(cel::Opaque::Kind::semver, attribute.version());
+// Validation does not limit the numbers in a version, so that may be out of range.
+Result<Data> attribute_value(resourcev1::DeviceAttribute attribute) {
+  if (attribute.has_version()) return cel::semver_of(attribute.version());
   if (attribute.has_int()) return Data(attribute.int_());
   if (attribute.has_bool()) return Data(attribute.bool_());
   if (attribute.has_string()) return Data(attribute.string());
-  return {};
+  return Data();
 }
 
 // Names without a domain belong to the driver. An unknown domain reads as an empty map, so that
 // expressions can test it for a name.
 template <class T, class F>
-Data group_by_domain(const std::string& driver, MapView<T> entries, F&& value_of) {
+Result<Data> group_by_domain(const std::string& driver, MapView<T> entries, F&& value_of) {
   std::map<std::string, std::vector<cel::Entry>> domains;
   for (const auto [key, value] : entries) {
     const std::string name(key);
+    SKIFF_TRY(Data converted, value_of(value));
     const auto slash = name.find('/');
     const bool unqualified = slash == std::string::npos;
     domains[unqualified ? driver : name.substr(0, slash)].push_back(
-        {Data(unqualified ? name : name.substr(slash + 1)), value_of(value)});
+        {Data(unqualified ? name : name.substr(slash + 1)), std::move(converted)});
   }
   std::vector<cel::Entry> out;
   for (auto& [domain, named] : domains) {
@@ -82,7 +80,7 @@ Data group_by_domain(const std::string& driver, MapView<T> entries, F&& value_of
 }  // namespace
 
 Result<void> DeviceSelector::check(std::string_view expression) {
-  const auto checked = cel::check(expression, variables());
+  const auto checked = cel::check(expression, variables(), cel::Extension::device_selector);
   if (!checked) {
     return Error{Code::bad_request, "compilation failed: " + checked.error().message};
   }
@@ -96,9 +94,9 @@ Result<void> DeviceSelector::check(std::string_view expression) {
 }
 
 Result<DeviceSelector> DeviceSelector::compile(std::string_view expression) {
+  SKIFF_TRY(cel::Program program, cel::Program::compile(expression, {kVariable}));
   DeviceSelector out;
-  std::set<std::string, std::less<>> used;
-  SKIFF_TRY(out.root_, cel::parse(expression, {kVariable}, used));
+  out.program_ = std::make_shared<const cel::Program>(std::move(program));
   return out;
 }
 
@@ -106,16 +104,17 @@ Result<bool> DeviceSelector::matches(const std::string& driver, resourcev1::Devi
                                      std::size_t* cost) const {
   const bool shared = device.allow_multiple_allocations();
   const auto amount = [](resourcev1::DeviceCapacity capacity) {
-    return opaque(cel::Opaque::Kind::quantity, capacity.value().as_string());
+    return cel::quantity_of(capacity.value().as_string());
   };
-  Data value = cel::make_map(
-      {{Data(std::string("driver")), Data(driver)},
-       {Data(std::string("allowMultipleAllocations")), Data(shared)},
-       {Data(std::string("attributes")),
-        group_by_domain(driver, device.attributes(), attribute_value)},
-       {Data(std::string("capacity")), group_by_domain(driver, device.capacity(), amount)}});
+  SKIFF_TRY(Data attributes, group_by_domain(driver, device.attributes(), attribute_value));
+  SKIFF_TRY(Data capacity, group_by_domain(driver, device.capacity(), amount));
+  Data value = cel::make_map({{Data(std::string("driver")), Data(driver)},
+                              {Data(std::string("allowMultipleAllocations")), Data(shared)},
+                              {Data(std::string("attributes")), std::move(attributes)},
+                              {Data(std::string("capacity")), std::move(capacity)}});
   std::uint64_t budget = kMaxCost;
-  Result<Data> evaluated = cel::evaluate_with(*root_, kVariable, std::move(value), budget);
+  Result<Data> evaluated =
+      cel::evaluate_tree(program_->root(), {}, budget, kVariable, std::move(value)).result;
   if (cost != nullptr) *cost += kMaxCost - budget;
   SKIFF_TRY(const Data result, std::move(evaluated));
   if (const bool* matched = result.get<bool>()) return *matched;

@@ -1,282 +1,332 @@
-#include "cel/estimate.hpp"
-
-#include <unordered_map>
+// Estimates the highest cost of a CEL expression, with the same result as cel-go's estimator.
+#include "cel/check.hpp"
+#include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {
 
 using Kind = Type::Kind;
 
-constexpr double kTraversal = 0.1;  // for each character
-constexpr double kPattern = 0.25;   // for each character of a regular expression
-constexpr std::uint64_t kAccessCheck = 350'000;
-constexpr double kMaxFormatRegexLength = 128;
+// Where a value is in the documents ("self", "spec", "@items"); empty for computed values.
+//
+// cel-go keeps these in Go slices, so paths that extend the same path overwrite each other while
+// the slice has room. A size that it looks up late, as for the range of a loop, is then that of
+// another field. This decides which rules are accepted, so it happens here too.
+class DocumentPath {
+ public:
+  DocumentPath with(std::string_view step) const {
+    DocumentPath out = *this;
+    if (!steps_ || size_ == steps_->size()) {
+      out.steps_ = std::make_shared<std::vector<std::string_view>>(steps().begin(), steps().end());
+      out.steps_->resize(std::max<std::size_t>(2 * size_, 1));
+    }
+    (*out.steps_)[out.size_++] = step;
+    return out;
+  }
+  std::span<const std::string_view> steps() const {
+    return {steps_ ? steps_->data() : nullptr, size_};
+  }
 
-Range traversal(const Range& size) { return size.times(kTraversal); }
-
-enum class Cost : std::uint8_t {
-  access,          // an authorizer check
-  text,            // one traversal of the first argument
-  text_transform,  // the same, with a result of similar length
-  text_twice,      // two traversals of the first argument
-  elements,        // one traversal of a list and its strings
-  comparison,      // linear in the shorter operand
-  pattern,         // a regular expression over a text
-  substring_search,
-  argument_text,   // one traversal of the second argument
-  argument_items,  // each element of the second argument
-  concatenation,   // of strings and lists
-  replace,
-  split,
-  join,
-  format,
-  list_copy,     // copies elements of the first argument
-  list_flatten,  // copies the elements of nested lists
-  list_range,    // the argument gives the length
-  list_pairs,    // compares all pairs of elements
-  addresses,     // two IP addresses or prefixes, of which one may have to be parsed
+ private:
+  std::shared_ptr<std::vector<std::string_view>> steps_;
+  std::size_t size_ = 0;
 };
 
-const std::unordered_map<std::string_view, Cost>& costs() {
-  static const std::unordered_map<std::string_view, Cost> all = {
-      {"check", Cost::access},
-      {"url", Cost::text_transform},
-      {"jsonpatch.escapeKey", Cost::text_transform},
-      {"lowerAscii", Cost::text_transform},
-      {"upperAscii", Cost::text_transform},
-      {"substring", Cost::text_transform},
-      {"trim", Cost::text_transform},
-      {"cidr", Cost::text},
-      {"ip", Cost::text},
-      {"isIP", Cost::text},
-      {"isCIDR", Cost::text},
-      {"quantity", Cost::text},
-      {"isQuantity", Cost::text},
-      {"semver", Cost::text},
-      {"isSemver", Cost::text},
-      {"format", Cost::text},
-      {"bytes", Cost::text_transform},
-      {"string", Cost::text_transform},
-      {"ip.isCanonical", Cost::text_twice},
-      {"isSorted", Cost::elements},
-      {"sum", Cost::elements},
-      {"min", Cost::elements},
-      {"max", Cost::elements},
-      {"indexOf", Cost::elements},
-      {"lastIndexOf", Cost::elements},
-      {"==", Cost::comparison},
-      {"!=", Cost::comparison},
-      {"<", Cost::comparison},
-      {"<=", Cost::comparison},
-      {">", Cost::comparison},
-      {">=", Cost::comparison},
-      {"matches", Cost::pattern},
-      {"find", Cost::pattern},
-      {"findAll", Cost::pattern},
-      {"contains", Cost::substring_search},
-      {"startsWith", Cost::argument_text},
-      {"endsWith", Cost::argument_text},
-      {"in", Cost::argument_items},
-      {"+", Cost::concatenation},
-      {"replace", Cost::replace},
-      {"split", Cost::split},
-      {"join", Cost::join},
-      {"validate", Cost::format},
-      {"slice", Cost::list_copy},
-      {"reverse", Cost::list_copy},
-      {"flatten", Cost::list_flatten},
-      {"lists.range", Cost::list_range},
-      {"distinct", Cost::list_pairs},
-      {"sort", Cost::list_pairs},
-      {"containsIP", Cost::addresses},
-      {"containsCIDR", Cost::addresses},
-  };
-  return all;
+// The sizes of the keys and values in a list or map that the expression builds.
+struct EntrySizes {
+  Kind container;
+  Range key;
+  Range value;
+};
+
+std::optional<EntrySizes> united(const std::optional<EntrySizes>& a,
+                                 const std::optional<EntrySizes>& b) {
+  if (!a || !b) return std::nullopt;
+  return EntrySizes{a->container, a->key | b->key, a->value | b->value};
 }
 
-CallEstimate elements(const ExprInfo& range) {
-  const Type& type = *range.type;
-  if (type.kind != Kind::list) return {traversal(range.size_or_unknown()), {}};
-  const Kind inner = type.inner.empty() ? Kind::dyn : type.inner.front()->kind;
-  Range each = Range::exactly(1);
-  if (inner == Kind::string || inner == Kind::bytes) each = each + traversal(range.item);
-  return {range.size_or_unknown() * each, {}};
+struct Estimate {
+  std::uint64_t cost = 0;
+  std::optional<Range> size;
+  std::optional<EntrySizes> entries;
+  DocumentPath path;
+  std::optional<Range> variable_size;  // applies if neither the path nor the type gives one
+  const Type* type = nullptr;
+};
+
+// Numbers, times and the like, whose size is one.
+bool is_scalar(const Type& t) {
+  if (t.kind == Kind::optional) return is_scalar(*t.inner.front());
+  return t.kind == Kind::boolean || t.kind == Kind::integer || t.kind == Kind::uinteger ||
+         t.kind == Kind::number || t.kind == Kind::duration || t.kind == Kind::timestamp;
 }
 
-// Scalars compare in constant time; strings, lists and objects up to the shorter length.
-CallEstimate comparison(std::string_view function, const ExprInfo& a, const ExprInfo& b) {
-  const bool text = a.type->kind == Kind::string || a.type->kind == Kind::bytes;
-  const bool equality = function == "==" || function == "!=";
-  const bool is_opaque = a.type->kind == Kind::object && a.type->fields.empty();
-  if ((!equality && !text) || is_opaque) return {Range::exactly(1), {}};
-  const std::uint64_t shorter = std::min(a.size_or_unknown().max, b.size_or_unknown().max);
-  return {traversal({shorter > 0 ? 1U : 0U, shorter}), {}};
+std::uint64_t total(std::initializer_list<std::uint64_t> costs) {
+  std::uint64_t out = 0;
+  for (const std::uint64_t cost : costs) out = Range::sum(out, cost);
+  return out;
 }
 
-CallEstimate estimate_concatenation(const ExprInfo& a, const ExprInfo& b) {
-  const Kind kind = a.type->kind;
-  const Range size = a.size_or_unknown() + b.size_or_unknown();
-  if (kind == Kind::list) return {Range::exactly(1), size};
-  if (kind == Kind::string || kind == Kind::bytes) return {traversal(size), size};
-  return {Range::exactly(1), {}};
-}
-
-// Worst case: the shortest pattern matches everywhere and is replaced by the longest string.
-CallEstimate estimate_replace(std::span<const ExprInfo> a) {
-  const Range text = a[0].size_or_unknown();
-  const Range from = a[1].size_or_unknown();
-  const Range to = a[2].size_or_unknown();
-  Range count;
-  Range kept;
-  if (from.min == 0) {
-    count.max = Range::sum(text.max, 1);
-    kept.max = text.max;
-  } else if (to.max <= from.min) {
-    kept.max = text.max;
-  } else {
-    count.max = text.max / from.min + (text.max % from.min != 0 ? 1 : 0);
+class Estimator {
+ public:
+  Estimator(const Analysis& analysis, const Variables& variables) : analysis_(analysis) {
+    is_selector_ = variables.contains("device");
+    const auto root = variables.find(is_selector_ ? "device" : "self");
+    if (root != variables.end()) root_ = root->second.get();
   }
-  if (from.max == 0) {
-    count.min = Range::sum(text.min, 1);
-    kept.min = text.min;
-  } else if (from.max <= to.min) {
-    kept.min = text.min;
-  } else {
-    count.min = text.min / from.max + (text.min % from.max != 0 ? 1 : 0);
+
+  Estimate run(const Node& n) {
+    StepLimit::check_time();
+    Estimate out = estimate(n);
+    out.type = analysis_.type_of(n).get();
+    return out;
   }
-  return {text.times(2 * kTraversal), count * to + kept};
-}
 
-CallEstimate estimate_join(std::span<const ExprInfo> a) {
-  const Range items = a[0].size_or_unknown();
-  Range size = items * a[0].item;
-  if (a.size() > 1) {
-    const Range gaps{items.min == 0 ? 0 : items.min - 1, items.max == 0 ? 0 : items.max - 1};
-    size = size + a[1].size_or_unknown() * gaps;
+ private:
+  Estimate estimate(const Node& n) {
+    using T = Node::Type;
+    switch (n.type) {
+      case T::literal:
+        return literal(n);
+      case T::name:
+        return name(n);
+      case T::select:
+        return select(n);
+      case T::has:
+        return {run(*n.children[0]).cost};
+      case T::index:
+        return index(n);
+      case T::call:
+        return call(n);
+      case T::list:
+      case T::map:
+      case T::structure:
+        return aggregate(n);
+      case T::logical_and:
+      case T::logical_or:
+        return {total({run(*n.children[0]).cost, run(*n.children[1]).cost})};
+      case T::conditional:
+        return conditional(n);
+      case T::macro:
+        return macro(n);
+    }
+    return {};
   }
-  return {traversal(size), size};
-}
 
-CallEstimate new_list(const Range& size, double each) {
-  constexpr std::uint64_t kCall = 11;  // the call, and an empty list
-  return {size.times(each) + Range::exactly(kCall), size};
-}
+  // Returns the schema's size bounds at `path`. For a rule, the first step stands for `self`,
+  // whatever it is.
+  std::optional<Range> size_at(std::span<const std::string_view> path) const {
+    if (path.empty() || !root_ || (is_selector_ && path[0] != "device")) return std::nullopt;
+    const Type* here = root_;
+    for (const std::string_view step : path.subspan(1)) {
+      const bool is_map = here->kind == Kind::map;
+      const bool is_attribute = is_selector_ && is_map && here->inner.back()->kind == Kind::dyn;
+      if (const auto field = here->fields.find(step); field != here->fields.end())
+        here = field->second.get();
+      else if (step == "@keys" && is_map)
+        here = here->inner.front().get();
+      else if (!here->inner.empty() && (step == "@items" || step == "@values" || is_attribute))
+        here = here->inner.back().get();
+      else
+        return std::nullopt;
+    }
+    return Range{0, here->max_size};
+  }
 
-// Returns a literal argument's value, or the worst case `default_value`.
-std::uint64_t number_or(std::span<const ExprInfo> a, std::size_t index,
-                        std::uint64_t default_value) {
-  if (index >= a.size() || !a[index].number) return default_value;
-  return static_cast<std::uint64_t>(std::max<std::int64_t>(*a[index].number, 0));
-}
+  std::optional<Range> known_size(Estimate& e) const {
+    if (!e.size) e.size = size_at(e.path.steps());
+    if (e.size) return e.size;
+    return is_scalar(*e.type) ? Range::exactly(1) : e.variable_size;
+  }
+  Range size(Estimate& e) const { return known_size(e).value_or(Range::unknown()); }
 
-CallEstimate list_copy(std::string_view function, std::span<const ExprInfo> a) {
-  const Range size = a[0].size_or_unknown();
-  if (function != "slice") return new_list(size, 1);
-  const std::uint64_t begin = number_or(a, 1, 0);
-  const std::uint64_t end = number_or(a, 2, size.max);
-  return new_list(Range::exactly(end - std::min(begin, end)), 1);
-}
+  Estimate literal(const Node& n) const {
+    if (const auto* type = n.literal.get<TypeName>()) return {.cost = 1, .path = root(type->value)};
+    const bool sized = n.literal.is<std::string>() || n.literal.is<Bytes>();
+    return {.size = Range::exactly(sized ? size_of(n.literal) : 1)};
+  }
 
-CallEstimate list_pairs(const ExprInfo& list) {
-  const Range size = list.size_or_unknown();
-  const Kind inner = list.type->inner.empty() ? Kind::dyn : list.type->inner.front()->kind;
-  const bool text = inner == Kind::string || inner == Kind::bytes;
-  return new_list(size * size, text ? 2 + kTraversal : 2);
-}
+  static DocumentPath root(std::string_view name) { return DocumentPath().with(name); }
 
-CallEstimate estimate_cidr_contains(std::string_view function, const ExprInfo& other) {
-  const Range bytes{4, 16};
-  Range cost = (bytes + bytes).times(kTraversal);
-  if (function == "containsCIDR") cost = cost + bytes.times(kTraversal) + Range::exactly(1);
-  if (other.type->kind == Kind::string) cost = cost + traversal(other.size_or_unknown());
-  return {cost, {}};
-}
+  Estimate name(const Node& n) const {
+    for (std::size_t i = locals_.size(); i-- > 0;)
+      if (locals_[i].first == n.text) return locals_[i].second;
+    return {.cost = 1, .path = root(n.text)};
+  }
+
+  Estimate select(const Node& n) {
+    const Estimate from = run(*n.children[0]);
+    if (n.optional) return {total({from.cost, 1})};
+    const bool has_cost = from.type->kind == Kind::map || from.type->kind == Kind::object;
+    return {.cost = total({from.cost, has_cost ? 1U : 0U}), .path = from.path.with(n.text)};
+  }
+
+  Estimate index(const Node& n) {
+    const Estimate from = run(*n.children[0]);
+    Estimate out{.cost = total({from.cost, run(*n.children[1]).cost, 1})};
+    for (const Signature* overload : analysis_.nodes.at(&n).overloads) {
+      const Kind kind = overload->arguments.front()->kind;
+      if (n.optional || kind == Kind::optional) continue;
+      out.path = from.path.with(kind == Kind::list ? "@items" : "@values");
+      if (from.entries) out.size = from.entries->value;
+      if (!out.size) out.size = size_at(out.path.steps());
+    }
+    return out;
+  }
+
+  Operand operand(const Node& n, Estimate& e) const {
+    Operand out{.type = e.type, .known_size = known_size(e)};
+    if (n.type == Node::Type::literal && n.literal.is<std::int64_t>())
+      out.number = *n.literal.get<std::int64_t>();
+    std::vector path(e.path.steps().begin(), e.path.steps().end());
+    path.emplace_back("@items");
+    if (path.size() > 1) out.item = size_at(path).value_or(Range::unknown());
+    return out;
+  }
+
+  // The highest cost and size of the overloads that match.
+  Estimate apply(const Node& n, Cost cost, std::span<const Operand> operands) const {
+    Estimate out;
+    for (const Signature* overload : analysis_.nodes.at(&n).overloads) {
+      const CallEstimate one = estimate_call(cost, *overload, operands);
+      out.cost = std::max(out.cost, one.cost);
+      if (one.size) out.size = out.size ? *out.size | *one.size : *one.size;
+    }
+    return out;
+  }
+
+  Estimate call(const Node& n) {
+    const std::size_t count = n.children.size();
+    std::vector<Estimate> arguments(count);
+    std::vector<Operand> operands(count);
+    std::uint64_t cost = 0;
+    for (std::size_t step = 0; step < count; ++step) {
+      const std::size_t i = n.method ? (step + 1) % count : step;  // the receiver comes last
+      arguments[i] = run(*n.children[i]);
+      operands[i] = operand(*n.children[i], arguments[i]);
+      cost = Range::sum(cost, arguments[i].cost);
+    }
+    Estimate out = apply(n, n.cost, operands);
+    out.cost = Range::sum(out.cost, cost);
+    if (n.text == "dyn") return {out.cost, operands[0].known_size, arguments[0].entries};
+    if (n.text == "+") out.entries = united(arguments[0].entries, arguments[1].entries);
+    return out;
+  }
+
+  Estimate aggregate(const Node& n) {
+    const bool is_list = n.type == Node::Type::list, is_map = n.type == Node::Type::map;
+    const std::size_t width = is_list ? 1 : 2;
+    Estimate out{is_list ? kListCost : is_map ? kMapCost : kStructCost};
+    Range sizes[2];
+    for (std::size_t i = 0; i < n.children.size(); ++i) {
+      Estimate part = run(*n.children[i]);
+      out.cost = Range::sum(out.cost, part.cost);
+      sizes[i % width] = i < width ? size(part) : sizes[i % width] | size(part);
+    }
+    if (is_list) out.entries = {Kind::list, Range::exactly(1), sizes[0]};
+    if (is_map) out.entries = {Kind::map, sizes[0], sizes[1]};
+    if (out.entries) out.size = Range::exactly(n.children.size() / width);
+    return out;
+  }
+
+  Estimate conditional(const Node& n) {
+    const std::uint64_t condition = run(*n.children[0]).cost;
+    Estimate if_true = run(*n.children[1]);
+    const Range first = size(if_true);
+    Estimate if_false = run(*n.children[2]);
+    return {total({condition, std::max(if_true.cost, if_false.cost)}), first | size(if_false),
+            united(if_true.entries, if_false.entries)};
+  }
+
+  // What a variable that is bound to `value` is estimated as.
+  Estimate variable_for(Estimate& value) const {
+    return {1, std::nullopt, value.entries, value.path, known_size(value), value.type};
+  }
+
+  Estimate macro(const Node& n) {
+    using Macro = Node::Macro;
+    Estimate range = run(*n.children[0]);
+    const std::size_t before = locals_.size();
+    Estimate out;
+    if (n.macro == Macro::bind) {
+      locals_.emplace_back(n.names[0], variable_for(range));
+      Estimate body = run(*n.children[1]);
+      out = {total({kListCost, range.cost, body.cost}), known_size(body), body.entries};
+    } else if (n.macro == Macro::opt_map || n.macro == Macro::opt_flat_map) {
+      // The optional is evaluated twice: for hasValue(), and for value().
+      locals_.emplace_back(n.names[0], Estimate{1});
+      const std::uint64_t calls = n.macro == Macro::opt_map ? 3 : 2;
+      out.cost = total({range.cost, range.cost, calls, kListCost, run(*n.children[1]).cost});
+      if (!is_scalar(*analysis_.type_of(n))) out.size = Range::unknown();
+    } else if (n.macro == Macro::sort_by) {
+      // The list is bound to a variable, mapped to its keys, and sorted by those.
+      Estimate list = variable_for(range);
+      const Estimate keys = loop(n, list);
+      const Operand operands[] = {{.known_size = keys.size}};
+      out = apply(n, Cost::sort, operands);
+      out.cost = total({out.cost, kListCost, range.cost, keys.cost, 1});
+    } else {
+      out = loop(n, range);
+    }
+    locals_.resize(before);
+    return out;
+  }
+
+  void declare_loop_variables(const Node& n, const Estimate& range) {
+    const bool is_list =
+        (range.entries ? range.entries->container : range.type->kind) == Kind::list;
+    const auto declare = [&](std::string_view name, std::string_view step,
+                             Range EntrySizes::*part) {
+      Estimate variable{.cost = 1, .path = range.path.with(step)};
+      if (range.entries) variable.variable_size = *range.entries.*part;
+      locals_.emplace_back(name, std::move(variable));
+    };
+    const bool pairs = n.names.size() == 2;
+    if (pairs || !is_list) declare(n.names[0], is_list ? "@indices" : "@keys", &EntrySizes::key);
+    if (pairs || is_list)
+      declare(n.names.back(), is_list ? "@items" : "@values", &EntrySizes::value);
+  }
+
+  // A macro stands for a loop with an accumulator, each use of which costs one unit.
+  Estimate loop(const Node& n, Estimate& range) {
+    using Macro = Node::Macro;
+    declare_loop_variables(n, range);
+    const bool is_filter = n.macro == Macro::filter;
+    const std::uint64_t condition =
+        is_filter || n.children.size() == 3 ? run(*n.children[1]).cost : 0;
+    Estimate body = is_filter ? locals_.back().second : run(*n.children.back());
+    if (is_filter) body.type = analysis_.type_of(n)->inner.front().get();
+    const auto looped = [&](std::uint64_t fixed, std::uint64_t step) {
+      const std::uint64_t each = total({condition, body.cost, step});
+      return total({range.cost, fixed, Range::product(size(range).max, each)});
+    };
+    switch (n.macro) {
+      case Macro::all:
+        return {looped(1, 3)};
+      case Macro::exists:
+        return {looped(1, 4)};
+      case Macro::exists_one:
+        return {looped(2, 2)};
+      case Macro::to_map:
+      case Macro::to_pairs:
+        return {looped(kMapCost + 1, n.macro == Macro::to_map ? 3 : 2), size(range)};
+      default:
+        const EntrySizes entries{Kind::list, Range::exactly(1), {0, size(body).max}};
+        return {looped(kListCost + 1, kListCost + 2), size(range), entries};
+    }
+  }
+
+  const Analysis& analysis_;
+  const Type* root_ = nullptr;
+  bool is_selector_ = false;
+  std::vector<std::pair<std::string_view, Estimate>> locals_;
+};
 
 }  // namespace
 
-bool is_scalar(const Type& t) {
-  switch (t.kind) {
-    case Kind::boolean:
-    case Kind::number:
-    case Kind::duration:
-    case Kind::integer:
-    case Kind::timestamp:
-    case Kind::uinteger:
-      return true;
-    case Kind::optional:
-      return is_scalar(*t.inner.front());
-    default:
-      return false;
-  }
-}
-
-CallEstimate cost_of_call(std::string_view function, bool method, std::span<const ExprInfo> a) {
-  const auto known = costs().find(function);
-  if (known == costs().end() || a.empty()) return {Range::exactly(1), {}};
-  const Range first = a[0].size_or_unknown();
-  const Kind kind = a[0].type->kind;
-  switch (known->second) {
-    case Cost::access:
-      return {Range::exactly(kAccessCheck), {}};
-    case Cost::text:
-      if (method && function == "ip") break;  // a CIDR holds its address
-      return {traversal(first), {}};
-    case Cost::text_transform: {
-      const bool conversion = function == "string" || function == "bytes";
-      if (conversion && !(kind == Kind::string && function == "bytes") &&
-          !(kind == Kind::bytes && function == "string")) {
-        break;
-      }
-      if (function == "bytes") return {traversal(first), first * Range{1, 4}};
-      if (function == "string") return {traversal(first), Range{first.min / 4, first.max}};
-      return {traversal(first), first};
-    }
-    case Cost::text_twice:
-      return {first.times(2 * kTraversal), {}};
-    case Cost::elements:
-      return elements(a[0]);
-    case Cost::comparison:
-      return comparison(function, a[0], a[1]);
-    case Cost::pattern: {
-      const Range text = (first + Range::exactly(1)).times(kTraversal);
-      const bool finds = function != "matches";
-      return {text * a[1].size_or_unknown().times(kPattern),
-              finds ? std::optional<Range>({0, first.max}) : std::nullopt};
-    }
-    case Cost::substring_search:
-      return {traversal(first) * traversal(a[1].size_or_unknown()), {}};
-    case Cost::argument_text:
-      return {traversal(a[1].size_or_unknown()), {}};
-    case Cost::argument_items:
-      if (a[1].type->kind != Kind::list) break;
-      return {a[1].size_or_unknown(), {}};
-    case Cost::concatenation:
-      return estimate_concatenation(a[0], a[1]);
-    case Cost::replace:
-      return estimate_replace(a);
-    case Cost::split: {
-      const std::uint64_t max_parts =
-          a.size() > 2 && a[2].number ? static_cast<std::uint64_t>(*a[2].number) : first.max;
-      return {first.times(2 * kTraversal), Range{0, max_parts}};
-    }
-    case Cost::join:
-      return estimate_join(a);
-    case Cost::format:
-      return {traversal(a[1].size_or_unknown()).times(kMaxFormatRegexLength * kPattern), {}};
-    case Cost::list_copy:
-      if (kind == Kind::string) break;
-      return list_copy(function, a);
-    case Cost::list_flatten:
-      return new_list(first,
-                      static_cast<double>(a.size() > 1 ? number_or(a, 1, Range::kUnbounded) : 1));
-    case Cost::list_range:
-      return new_list(Range::exactly(number_or(a, 0, Range::kUnbounded)), 1);
-    case Cost::list_pairs:
-      return list_pairs(a[0]);
-    case Cost::addresses:
-      return estimate_cidr_contains(function, a[1]);
-  }
-  return {Range::exactly(1), {}};
+std::uint64_t estimate_cost(const Node& root, const Analysis& analysis,
+                            const Variables& variables) {
+  return Estimator(analysis, variables).run(root).cost;
 }
 
 }  // namespace skiff::api::cel

@@ -1,6 +1,10 @@
-// The CEL interpreter.
+// The CEL interpreter. It charges the cost that cel-go's does, which expands macros into loops, and
+// counts a variable with its fields and indexes as one "attribute".
+#include <cmath>
+
+#include "cel/formatting.hpp"
 #include "cel/functions.hpp"
-#include "cel/syntax.hpp"
+#include "cel/messages.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -12,13 +16,10 @@ struct VariableCache {
 
 namespace {
 
-constexpr std::size_t kMaxExpressionBytes = 16 * 1024;
-
 // Lists and maps share their elements, so a few steps can build a value of exponential size. Such
 // values are charged for their expanded size before anything traverses them.
 constexpr std::size_t kNodeBytes = 64;
 constexpr std::size_t kMaxValueBytes = 32U << 20U;
-constexpr std::size_t kTraversedBytesPerCost = 1024;
 
 // Adds the expanded size of `d` to `bytes`, but stops beyond kMaxValueBytes.
 void add_expanded_size(const Data& d, std::size_t& bytes) {
@@ -38,49 +39,112 @@ void add_expanded_size(const Data& d, std::size_t& bytes) {
   }
 }
 
-bool charge_traversal(EvalContext& context, const Data& d) {
-  if (const auto* o = d.get<Optional>()) return !o->value || charge_traversal(context, *o->value);
-  if (!d.is<List>() && !d.is<Map>()) return true;
+void charge_traversal(const Data& d) {
+  if (const auto* o = d.get<Optional>(); o && o->value) return charge_traversal(*o->value);
+  if (!d.is<List>() && !d.is<Map>()) return;
   std::size_t bytes = 0;
   add_expanded_size(d, bytes);
-  WorkMeter::charge(bytes / 4);
-  return context.charge_cost(bytes > kMaxValueBytes ? context.budget + 1
-                                                    : bytes / kTraversedBytesPerCost);
+  WorkMeter::charge(bytes > kMaxValueBytes ? SIZE_MAX : bytes / 4);
+}
+
+bool maps_optional(const Node& n) {
+  return n.type == Node::Type::macro &&
+         (n.macro == Node::Macro::opt_map || n.macro == Node::Macro::opt_flat_map);
+}
+
+// An attribute costs one unit besides its steps, unless it starts with a conditional.
+bool has_attribute_cost(const Node& n) {
+  const auto is_step = [](const Node& x) {
+    return x.type == Node::Type::select || x.type == Node::Type::index;
+  };
+  if (!is_step(n)) return n.type == Node::Type::name;
+  const Node* start = &n;
+  while (is_step(*start)) start = start->children[0].get();
+  return start->type != Node::Type::conditional && !maps_optional(*start);
+}
+
+std::optional<std::int64_t> list_index(const Data& key) {
+  if (const auto* i = key.get<std::int64_t>()) return *i;
+  if (const auto* u = key.get<Unsigned>(); u && u->value <= INT64_MAX)
+    return static_cast<std::int64_t>(u->value);
+  const auto* d = key.get<double>();
+  if (!d || *d != std::trunc(*d) || std::abs(*d) >= 0x1p63) return std::nullopt;
+  return static_cast<std::int64_t>(*d);
+}
+
+std::string key_text(const Data& key) {
+  const Result<std::string> text = scalar_text(key);
+  return text ? *text : type_name(key);
 }
 
 class Evaluator {
  public:
-  Evaluator(const Bindings& bindings, std::uint64_t& budget) : context_{bindings, budget} {}
+  // `budget` is that of all expressions. Variables, which have limits of their own, draw on it.
+  Evaluator(const Bindings& bindings, std::uint64_t& budget)
+      : context_{bindings}, budget_(budget), limit_(std::min(budget, kExpressionBudget)) {}
 
-  void define(std::string name, Data value) {
-    locals_.emplace_back(std::move(name), std::move(value));
+  void define(std::string_view name, Data value) { locals_.push_back({name, std::move(value)}); }
+  std::uint64_t cost() const { return cost_; }
+
+  // Runs `evaluate`, and takes the higher of its cost and its work from the budget.
+  template <class F>
+  std::invoke_result_t<F> metered(F evaluate) {
+    const WorkMeter meter(limit_);
+    meter_ = &meter;
+    try {
+      auto result = evaluate();
+      const bool enough = used() <= budget_;
+      budget_ -= std::min(used(), budget_);
+      if (enough) return result;
+    } catch (const WorkMeter::Exceeded&) {
+      budget_ -= std::min(limit_, budget_);
+    }
+    return cost_limit_error();
   }
 
   // For a result that may be compared or serialized.
   Result<Data> run_traversed(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !charge_traversal(context_, *result)) return cost_limit_error();
+    if (result && n.type != Node::Type::literal) charge_traversal(*result);
     return result;
+  }
+
+  Result<Data> run(const Node& n) {
+    if (has_attribute_cost(n)) charge(1);
+    return run_part(n);
+  }
+
+ private:
+  struct Local {
+    std::string_view name;
+    Result<Data> value;
+    std::uint64_t deferred_cost = 0;  // upstream computes the value when it is first used
+  };
+
+  std::uint64_t used() const { return std::max(cost_, limit_ - meter_->cost_left()); }
+
+  void charge(std::uint64_t cost) {
+    cost_ = Range::sum(cost_, cost);
+    if (cost_ > limit_) throw WorkMeter::Exceeded();
   }
 
   // For a result that is kept in a list or map, which holds its own copy of a string.
   Result<Data> run_stored(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !context_.charge_cost(text_bytes(*result) / kNodeBytes))
-      return cost_limit_error();
+    if (result) WorkMeter::charge(kNodeBytes + text_bytes(*result));
     return result;
   }
 
-  // Each step copies the text that it returns.
-  Result<Data> run(const Node& n) {
-    if (!context_.charge_cost(1)) return cost_limit_error();
+  // For a part of an attribute. Each step copies the text that it returns.
+  Result<Data> run_part(const Node& n) {
+    constexpr std::size_t kStepWork = 32, kStepTime = 64;
+    LoopAllowance::charge(kStepTime);
     Result<Data> result = step(n);
-    WorkMeter::charge(n.text.size() +
+    WorkMeter::charge(kStepWork + n.text.size() +
                       (result ? text_bytes(*result) : result.error().message.size()));
     return result;
   }
 
- private:
   Result<Data> step(const Node& n) {
     using Type = Node::Type;
     switch (n.type) {
@@ -89,9 +153,8 @@ class Evaluator {
       case Type::name:
         return name(n.text);
       case Type::select:
-        return select(n);
       case Type::has:
-        return has(n);
+        return select(n);
       case Type::index:
         return index(n);
       case Type::call:
@@ -106,50 +169,36 @@ class Evaluator {
       case Type::logical_or:
         return logic(n, true);
       case Type::conditional: {
-        SKIFF_TRY(const Data condition, run(*n.children[0]));
-        const bool* outcome = condition.get<bool>();
-        if (!outcome) return no_overload();
-        return run(*n.children[*outcome ? 1 : 2]);
+        SKIFF_TRY(const bool outcome, evaluate_bool(*n.children[0]));
+        return run_part(*n.children[outcome ? 1 : 2]);
       }
       case Type::macro:
         return macro(n);
-      case Type::bind: {
-        SKIFF_TRY(Data value, run(*n.children[0]));
-        locals_.emplace_back(n.names[0], std::move(value));
-        auto result = run(*n.children[1]);
-        locals_.pop_back();
-        return result;
-      }
     }
     return no_overload();
   }
 
-  static std::shared_ptr<const Data> or_default(std::shared_ptr<const Data> found,
-                                                const Data& map) {
-    const auto* m = map.get<Map>();
-    return found || !m ? found : m->default_value;
-  }
-
   Result<Data> name(const std::string& text) {
     for (std::size_t i = locals_.size(); i-- > 0;) {
-      if (locals_[i].first == text) return locals_[i].second;
+      if (locals_[i].name != text) continue;
+      charge(std::exchange(locals_[i].deferred_cost, 0));
+      return locals_[i].value;
     }
-    const auto document = context_.bindings.documents.find(text);
-    if (document != context_.bindings.documents.end()) {
-      const Value* value = document->second;
-      if (!context_.bindings.optional.contains(text))
-        return value ? from_json(*value, context_.bindings.schema) : Data();
-      return value ? make_optional(from_json(*value, context_.bindings.schema)) : Data(Optional{});
+    const Bindings& bindings = context_.bindings;
+    if (const auto at = bindings.documents.find(text); at != bindings.documents.end()) {
+      const Value* value = at->second;
+      if (!bindings.optional.contains(text))
+        return value ? from_json(*value, bindings.schema) : Data();
+      return value ? make_optional(from_json(*value, bindings.schema)) : Data(Optional{});
     }
-    if (text == "authorizer" && context_.bindings.authorizer) {
+    if (text == "authorizer" && bindings.authorizer)
       return make_opaque({Opaque::Kind::authorizer, "", {}});
-    }
-    return Data(TypeName{text});
+    return evaluation_error("no such attribute(s): " + text);
   }
 
   bool is_variables_ref(const Node& n) const {
     if (n.type != Node::Type::name || n.text != "variables") return false;
-    return std::ranges::none_of(locals_, [&](const auto& local) { return local.first == n.text; });
+    return std::ranges::count(locals_, n.text, &Local::name) == 0;
   }
 
   Result<Data> variable(const std::string& name) {
@@ -164,168 +213,145 @@ class Evaluator {
     if (const auto found = cached.find(index); found != cached.end()) return found->second;
     if (depth_ == kMaxDepth)
       return evaluation_error("more than 64 variables depend on one another");
-    Evaluator inner(bindings, context_.budget);
+    const std::uint64_t reserved = std::min(used(), budget_);
+    std::uint64_t rest = budget_ - reserved;
+    Evaluator inner(bindings, rest);
     inner.visible_ = visible_.first(index);
     inner.depth_ = depth_ + 1;
-    Result<Data> value = inner.run(at->program.root());
+    Result<Data> value = inner.metered([&] { return inner.run(at->program.root()); });
+    budget_ = reserved + rest;
     if (!value)
       value = annotate(value.error(), "composited variable \"" + name + "\" fails to evaluate");
     return cached.emplace(index, std::move(value)).first->second;
   }
 
-  // Selecting from an optional selects from its value, and yields an optional.
-  Result<Data> select(const Node& n) {
-    if (is_variables_ref(*n.children[0])) {
-      SKIFF_TRY(Data value, variable(n.text));
-      return n.optional ? make_optional(std::move(value)) : value;
-    }
-    SKIFF_TRY(Data from, run(*n.children[0]));
-    const bool optional = n.optional || from.is<Optional>();
-    if (const auto* o = from.get<Optional>()) {
-      if (!o->value) return from;
-      from = Data(*o->value);
-    }
-    if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource") {
-      const AccessRequest& r = context_.bindings.request;
-      return make_opaque({Opaque::Kind::authorizer,
-                          "",
-                          {{"group", r.group},
-                           {"resource", r.resource},
-                           {"subresource", r.subresource},
-                           {"namespace", r.ns},
-                           {"name", r.name}}});
-    }
-    if (!is_map(from) && !from.is_null()) return no_overload();
-    const auto found = or_default(lookup_field(from, n.text), from);
-    if (optional) return found ? make_optional(*found) : Data(Optional{});
-    if (!found) return evaluation_error("no such key: " + n.text);
-    return *found;
+  Data request_resource() const {
+    const AccessRequest& r = context_.bindings.request;
+    return make_opaque({Opaque::Kind::authorizer,
+                        "",
+                        {{"group", r.group},
+                         {"resource", r.resource},
+                         {"subresource", r.subresource},
+                         {"namespace", r.ns},
+                         {"name", r.name}}});
   }
 
-  Result<Data> has(const Node& n) {
+  // Replaces an optional by its value. Returns whether it was one.
+  static bool unwrap(Data& from) {
+    const auto* o = from.get<Optional>();
+    if (o) from = o->value ? Data(*o->value) : Data();
+    return o != nullptr;
+  }
+
+  // The result of a step to `found`, which is null if `from` has nothing at `key`.
+  Result<Data> stepped(const Data& from, const Data& key, std::shared_ptr<const Data> found,
+                       bool optional) {
+    if (const auto* m = from.get<Map>(); m && !found) found = m->default_value;
+    if (found || !optional) charge(1);
+    if (optional) return found ? make_optional(*found) : Data(Optional{});
+    if (found) return *found;
+    return evaluation_error((is_list(from) ? "index out of bounds: " : "no such key: ") +
+                            key_text(key));
+  }
+
+  // A scalar has no fields. Selecting from an optional selects from its value.
+  Result<Data> select(const Node& n) {
+    const bool tests = n.type == Node::Type::has;
     if (is_variables_ref(*n.children[0])) {
-      SKIFF_CHECK(variable(n.text));
-      return Data(true);
+      charge(1);
+      SKIFF_TRY(Data value, variable(n.text));
+      return tests ? Data(true) : n.optional ? make_optional(std::move(value)) : value;
     }
-    SKIFF_TRY(Data from, run(*n.children[0]));
-    if (const auto* o = from.get<Optional>()) {
-      if (!o->value) return Data(false);
-      from = Data(*o->value);
-    }
-    if (!is_map(from) && !from.is_null()) return no_overload();
-    return Data(lookup_field(from, n.text) != nullptr);
+    SKIFF_TRY(Data from, run_part(*n.children[0]));
+    const bool is_none = from.is<Optional>() && !from.get<Optional>()->value;
+    const bool optional = unwrap(from) || n.optional;
+    if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource")
+      return request_resource();
+    if (is_list(from)) return evaluation_error("unsupported index type 'string' in list");
+    auto found = lookup_field(from, n.text);
+    if (!tests) return stepped(from, found ? Data() : Data(n.text), found, optional);
+    if (!is_none) charge(1);
+    return Data(found || (from.is<Map>() && from.get<Map>()->default_value));
   }
 
   Result<Data> index(const Node& n) {
-    SKIFF_TRY(Data from, run(*n.children[0]));
-    SKIFF_TRY(const Data key, run_traversed(*n.children[1]));
-    const bool optional = n.optional || from.is<Optional>();
-    if (const auto* o = from.get<Optional>()) {
-      if (!o->value) return from;
-      from = Data(*o->value);
-    }
-    std::shared_ptr<const Data> found;
-    if (is_map(from)) {
-      found = or_default(lookup(from, key), from);
-    } else if (is_list(from)) {
-      const auto* i = key.get<std::int64_t>();
-      if (!i) return no_overload();
-      if (*i >= 0 && clamp_size(*i) < size_of(from)) {
-        found = std::make_shared<const Data>(item_of(from, clamp_size(*i)));
-      }
-    } else {
-      return no_overload();
-    }
-    if (optional) return found ? make_optional(*found) : Data(Optional{});
-    if (found) return *found;
-    return evaluation_error((is_map(from) ? "no such key: " : "index out of bounds: ") +
-                            to_json(to_json_value(key)));
+    SKIFF_TRY(Data from, run_part(*n.children[0]));
+    if (const auto* o = from.get<Optional>(); o && !o->value) return from;
+    const bool optional = unwrap(from) || n.optional;
+    SKIFF_TRY(const Data key, run_part(*n.children[1]));
+    if (!is_index(key)) return evaluation_error("invalid index of type " + type_name(key));
+    if (!is_list(from)) return stepped(from, key, lookup(from, key), optional);
+    const auto i = list_index(key);
+    if (!i) return evaluation_error("unsupported index of type '" + type_name(key) + "' in list");
+    const bool inside = *i >= 0 && clamp_size(*i) < size_of(from);
+    return stepped(from, key,
+                   inside ? std::make_shared<const Data>(item_of(from, clamp_size(*i))) : nullptr,
+                   optional);
+  }
+
+  // With a schema, upstream knows the types, though this program may not.
+  bool is_ambiguous(const Node& n) const { return n.ambiguous && !context_.bindings.schema; }
+
+  // or() and orValue()
+  Result<Data> alternative(const Node& n) {
+    SKIFF_TRY(Data first, run(*n.children[0]));
+    const auto* o = first.get<Optional>();
+    if (o && !o->value) return run(*n.children[1]);
+    return o && n.text == "orValue" ? *o->value : first;
   }
 
   Result<Data> call(const Node& n) {
+    if (n.text == "or" || n.text == "orValue") return alternative(n);
     std::vector<Data> arguments;
     for (const NodePtr& child : n.children) {
       SKIFF_TRY(Data a, n.text == "size" ? run(*child) : run_traversed(*child));
       // Methods and named functions may process a string character by character.
-      constexpr std::size_t kWorkPerCharacter = 8;
       const bool reads_text = std::isalpha(static_cast<unsigned char>(n.text[0])) != 0;
-      if (reads_text && n.text != "size") WorkMeter::charge(kWorkPerCharacter * text_bytes(a));
+      if (reads_text && n.text != "size") charge_text(text_bytes(a));
       arguments.push_back(std::move(a));
     }
-    const std::size_t count = arguments.size() - (n.method ? 1 : 0);
-    const Function function = find_function(n.text, n.method, count);
-    if (!function) return no_overload();
-    return function(context_, arguments);
+    const bool flat = n.cost >= Cost::order && is_ambiguous(n);
+    const Cost cost = flat || (n.method && n.text == "ip") ? Cost::unit : n.cost;
+    charge(cost_of_arguments(cost, n.method, arguments));
+    if (n.text == "sum" && !n.literal.is_null() && is_list(arguments[0]) &&
+        size_of(arguments[0]) == 0)
+      return n.literal;
+    SKIFF_TRY(Data result, n.function->function(context_, arguments));
+    charge(cost_of_result(cost, result));
+    return result;
+  }
+
+  // The value of the element at `index`; nothing for an optional one without a value.
+  Result<std::optional<Data>> element(const Node& n, std::size_t index, bool optional) {
+    SKIFF_TRY(Data item, run_stored(*n.children[index]));
+    if (!optional) return std::optional(std::move(item));
+    const auto* o = item.get<Optional>();
+    if (!o) return no_overload();
+    return o->value ? std::optional(*o->value) : std::nullopt;
   }
 
   Result<Data> list(const Node& n) {
     std::vector<Data> out;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
-      SKIFF_TRY(Data item, run_stored(*n.children[i]));
-      if (n.optional_elements[i]) {
-        const auto* o = item.get<Optional>();
-        if (!o) return no_overload();
-        if (o->value) out.push_back(*o->value);
-      } else {
-        out.push_back(std::move(item));
-      }
+      SKIFF_TRY(auto item, element(n, i, n.optional_elements[i]));
+      if (item) out.push_back(std::move(*item));
     }
+    charge(kListCost);
     return make_list(std::move(out));
   }
 
+  // Of entries with the same key, the last counts.
   Result<Data> map(const Node& n) {
     std::vector<Entry> out;
     for (std::size_t i = 0; i < n.children.size(); i += 2) {
       SKIFF_TRY(Data key, run_traversed(*n.children[i]));
-      SKIFF_TRY(Data value, run_stored(*n.children[i + 1]));
-      if (n.optional_elements[i / 2]) {
-        const auto* o = value.get<Optional>();
-        if (!o) return no_overload();
-        if (!o->value) continue;
-        value = Data(*o->value);
-      }
-      for (const Entry& e : out) {
-        if (equal(e.key, key)) {
-          return evaluation_error("Failed with repeated key: " + to_json(to_json_value(key)));
-        }
-      }
-      out.push_back({std::move(key), std::move(value)});
+      SKIFF_TRY(auto value, element(n, i + 1, n.optional_elements[i / 2]));
+      std::erase_if(out, [&](const Entry& e) { return equal(e.key, key); });
+      if (value) out.push_back({std::move(key), std::move(*value)});
     }
+    charge(n.type == Node::Type::map ? kMapCost : kStructCost);
+    if (message_type(n.text)) return message_value(n.text, out);
     return make_map(std::move(out));
-  }
-
-  // An operand that determines the result suppresses an error in the other.
-  Result<Data> logic(const Node& n, bool decisive) {
-    const auto left = run(*n.children[0]);
-    if (!left && left.error().code == Code::too_large) return left;
-    const bool* l = left ? left->get<bool>() : nullptr;
-    if (l && *l == decisive) return Data(decisive);
-    const auto right = run(*n.children[1]);
-    if (!right && right.error().code == Code::too_large) return right;
-    const bool* r = right ? right->get<bool>() : nullptr;
-    if (r && *r == decisive) return Data(decisive);
-    if (l && r) return Data(!decisive);
-    if (!left) return left;
-    return right ? Result<Data>(no_overload()) : right;
-  }
-
-  // Binds the macro's variables to each element in turn, and calls `each` until it returns false.
-  template <class F>
-  Result<void> for_each(const Node& n, const Data& range, F&& each) {
-    const bool has_two_variables = n.names.size() == 2;
-    for (std::size_t i = 0; i < size_of(range); ++i) {
-      const Entry e = is_map(range) ? entry_of(range, i)
-                                    : Entry{Data(static_cast<std::int64_t>(i)), item_of(range, i)};
-      const std::size_t before = locals_.size();
-      if (has_two_variables) locals_.emplace_back(n.names[0], e.key);
-      // Alone, a variable is an element of a list or a key of a map.
-      locals_.emplace_back(n.names.back(), has_two_variables || is_list(range) ? e.value : e.key);
-      const auto proceed = each(e);
-      locals_.resize(before);
-      if (!proceed) return proceed.error();
-      if (!*proceed) break;
-    }
-    return {};
   }
 
   Result<bool> evaluate_bool(const Node& n) {
@@ -335,147 +361,181 @@ class Evaluator {
     return *b;
   }
 
-  Result<Data> quantifier(const Node& n, const Data& range) {
-    const Node& body = *n.children[1];
-    const bool all = n.text == "all";
-    const bool exists = n.text == "exists";
-    std::size_t count = 0;
+  // An operand that determines the result suppresses an error in the other.
+  Result<Data> logic(const Node& n, bool decisive) {
+    const Result<bool> left = evaluate_bool(*n.children[0]);
+    if (left && *left == decisive) return Data(decisive);
+    const Result<bool> right = evaluate_bool(*n.children[1]);
+    if (right && *right == decisive) return Data(decisive);
+    if (left && right) return Data(!decisive);
+    return left ? right.error() : left.error();
+  }
+
+  // Binds the macro's variables to each element in turn, and calls `each` until it returns false.
+  template <class F>
+  Result<void> for_each(const Node& n, const Data& range, F&& each) {
+    const bool has_two_variables = n.names.size() == 2;
+    for (std::size_t i = 0; i < size_of(range); ++i) {
+      const Entry e = is_map(range) ? entry_of(range, i)
+                                    : Entry{Data(static_cast<std::int64_t>(i)), item_of(range, i)};
+      if (has_two_variables) define(n.names[0], e.key);
+      // Alone, a variable is an element of a list or a key of a map.
+      define(n.names.back(), has_two_variables || is_list(range) ? e.value : e.key);
+      const Result<bool> proceed = each(e);
+      locals_.erase(locals_.end() - std::ssize(n.names), locals_.end());
+      if (!proceed) return proceed.error();
+      if (!*proceed) break;
+    }
+    charge(1);
+    return {};
+  }
+
+  // all() and exists(), which stop at the first element whose result is `decisive`.
+  Result<Data> quantifier(const Node& n, const Data& range, bool decisive) {
     bool decided = false;
     std::optional<Error> failure;  // ignored if another element determines the result
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
-      const auto value = evaluate_bool(body);
-      if (!value) {
-        if (value.error().code == Code::too_large || (!all && !exists)) return value.error();
-        failure = value.error();
-        return true;
-      }
-      if (*value) ++count;
-      decided = (all && !*value) || (exists && *value);
-      return !decided;
+      charge(decisive ? 3 : 2);  // the loop's condition
+      if (decided) return false;
+      charge(1);
+      const auto value = evaluate_bool(*n.children[1]);
+      if (!value && !failure) failure = value.error();
+      decided = value && *value == decisive;
+      return true;
     }));
-    if (decided) return Data(exists);
-    if (failure) return *failure;
-    if (all || exists) return Data(all);
+    if (failure && !decided) return *failure;
+    return Data(decided == decisive);
+  }
+
+  Result<Data> exists_one(const Node& n, const Data& range) {
+    std::uint64_t count = 0;
+    SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
+      SKIFF_TRY(const bool found, evaluate_bool(*n.children[1]));
+      count += found ? 1 : 0;
+      return true;
+    }));
+    charge(2 * count + 1);
     return Data(count == 1);
   }
 
+  Result<void> insert_pairs(std::vector<Entry>& entries, const Data& pairs) {
+    if (!is_map(pairs)) return no_overload();
+    charge(2);
+    for (Entry& entry : entries_of(pairs)) {
+      if (std::ranges::any_of(entries, [&](const Entry& e) { return equal(e.key, entry.key); }))
+        return evaluation_error("insert failed: key " + key_text(entry.key) + " already exists");
+      entries.push_back(std::move(entry));
+    }
+    return {};
+  }
+
   Result<Data> transform(const Node& n, const Data& range) {
-    const bool filter = n.text == "filter";
-    const bool has_condition = n.children.size() == 3;
-    const bool to_map = n.text.starts_with("transformMap");
+    using Macro = Node::Macro;
+    const Node& body = *n.children.back();
     std::vector<Data> items;
     std::vector<Entry> entries;
     SKIFF_CHECK(for_each(n, range, [&](const Entry& e) -> Result<bool> {
-      if (has_condition || filter) {
+      if (n.macro == Macro::filter || n.children.size() == 3) {
         SKIFF_TRY(const bool keep, evaluate_bool(*n.children[1]));
         if (!keep) return true;
       }
-      if (filter) {
+      if (n.macro == Macro::filter) {
+        charge(kListCost + 3);
         items.push_back(is_list(range) ? e.value : e.key);
         return true;
       }
-      SKIFF_TRY(Data value, run_stored(*n.children.back()));
-      if (n.text == "transformMapEntry") {
-        for (Entry& entry : entries_of(value)) entries.push_back(std::move(entry));
-      } else if (to_map) {
+      SKIFF_TRY(Data value, run_stored(body));
+      if (n.macro == Macro::to_pairs) {
+        SKIFF_CHECK(insert_pairs(entries, value));
+      } else if (n.macro == Macro::to_map) {
+        charge(3);
         entries.push_back({e.key, std::move(value)});
       } else {
+        charge(body.type == Node::Type::literal ? 2 : kListCost + 2);
         items.push_back(std::move(value));
       }
       return true;
     }));
+    const bool to_map = n.macro == Macro::to_map || n.macro == Macro::to_pairs;
     return to_map ? make_map(std::move(entries)) : make_list(std::move(items));
   }
 
   Result<Data> sort_by(const Node& n, const Data& range) {
     if (!is_list(range)) return no_overload();
-    std::vector<Data> items = items_of(range);
-    if (!charge_pairs(context_, items)) return cost_limit_error();
-    std::vector<Data> keys;
-    SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
-      SKIFF_TRY(keys.emplace_back(), run_stored(*n.children[1]));
-      return true;
-    }));
-    SKIFF_TRY(std::vector<Data> sorted, sorted_by(std::move(items), keys));
+    SKIFF_TRY(const Data keys, transform(n, range));
+    charge(2 + (is_ambiguous(n) ? 1 : cost_of_arguments(Cost::sort, true, {&keys, 1})));
+    SKIFF_TRY(std::vector<Data> sorted, sorted_by(items_of(range), items_of(keys)));
     return make_list(std::move(sorted));
   }
 
+  Result<Data> run_with(const Node& n, Result<Data> value, std::uint64_t deferred_cost) {
+    locals_.push_back({n.names[0], std::move(value), deferred_cost});
+    Result<Data> result = run(*n.children[1]);
+    locals_.pop_back();
+    return result;
+  }
+
+  // Upstream evaluates the optional for hasValue(), and again for value().
+  Result<Data> map_optional(const Node& n) {
+    const std::uint64_t before = cost_;
+    SKIFF_TRY(const Data range, run(*n.children[0]));
+    charge(1);
+    const auto* o = range.get<Optional>();
+    if (!o) return no_overload();
+    const std::uint64_t again = cost_ - before;
+    if (!o->value || n.macro == Node::Macro::opt_map) charge(1);
+    if (!o->value) return range;
+    SKIFF_TRY(Data value, run_with(n, *o->value, again));
+    return n.macro == Node::Macro::opt_map ? make_optional(std::move(value)) : value;
+  }
+
   Result<Data> macro(const Node& n) {
-    SKIFF_TRY(Data range, run(*n.children[0]));
-    if (n.text == "optMap" || n.text == "optFlatMap") {
-      const auto* o = range.get<Optional>();
-      if (!o) return no_overload();
-      if (!o->value) return range;
-      locals_.emplace_back(n.names[0], *o->value);
-      auto value = run(*n.children[1]);
-      locals_.pop_back();
-      if (!value || n.text == "optFlatMap") return value;
-      return make_optional(std::move(*value));
-    }
-    if (n.text == "sortBy") return sort_by(n, range);
+    using Macro = Node::Macro;
+    if (n.macro == Macro::bind) return run_with(n, run(*n.children[0]), 0);
+    if (maps_optional(n)) return map_optional(n);
+    SKIFF_TRY(const Data range, run(*n.children[0]));
     if (!is_list(range) && !is_map(range)) return no_overload();
-    const bool is_quantifier = n.text == "all" || n.text.starts_with("exists");
-    return is_quantifier ? quantifier(n, range) : transform(n, range);
+    if (n.macro == Macro::all || n.macro == Macro::exists)
+      return quantifier(n, range, n.macro == Macro::exists);
+    if (n.macro == Macro::exists_one) return exists_one(n, range);
+    return n.macro == Macro::sort_by ? sort_by(n, range) : transform(n, range);
   }
 
   EvalContext context_;
+  std::uint64_t& budget_;
+  const std::uint64_t limit_;
+  std::uint64_t cost_ = 0;
+  const WorkMeter* meter_ = nullptr;  // during metered()
   std::span<const Variable> visible_ = context_.bindings.variables;
   std::size_t depth_ = 0;
-  std::vector<std::pair<std::string, Data>> locals_;
+  std::vector<Local> locals_;
 };
-
-// Takes the higher of the evaluation's cost and its work from `budget`.
-template <class F>
-std::invoke_result_t<F> metered(std::uint64_t& budget, F evaluate) {
-  const WorkMeter meter(budget);
-  std::invoke_result_t<F> result = cost_limit_error();
-  try {
-    result = evaluate();
-  } catch (const WorkMeter::Exceeded&) {
-    budget = 0;
-  }
-  budget = std::min(budget, meter.cost_left());
-  return result;
-}
 
 }  // namespace
 
-Result<Program> Program::compile(std::string_view text, const std::set<std::string>& variables) {
-  if (text.size() > kMaxExpressionBytes)
-    return evaluation_error("the expression is longer than 16 KB");
-  Program out;
-  out.text_ = text;
-  SKIFF_TRY(out.root_, parse(text, variables, out.used_));
-  return out;
-}
-
 Result<Value> Program::evaluate(const Bindings& bindings, std::uint64_t& budget) const {
-  std::uint64_t limit = std::min(budget, kExpressionBudget);
-  budget -= limit;
-  Result<Value> result = metered(limit, [&]() -> Result<Value> {
-    SKIFF_TRY(const Data data, Evaluator(bindings, limit).run_traversed(*root_));
+  Evaluator evaluator(bindings, budget);
+  return evaluator.metered([&]() -> Result<Value> {
+    SKIFF_TRY(const Data data, evaluator.run_traversed(*root_));
+    if (const bool* verdict = data.get<bool>()) return Value(*verdict);
     return to_json_value(data);
   });
-  budget += limit;
-  return result;
 }
 
-Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
-                           std::uint64_t& budget) {
-  const Bindings none;
-  Evaluator evaluator(none, budget);
-  evaluator.define(name, std::move(value));
-  return metered(budget, [&] { return evaluator.run(root); });
+Evaluation evaluate_tree(const Node& root, const Bindings& bindings, std::uint64_t& budget,
+                         std::string_view name, Data value) {
+  Evaluator evaluator(bindings, budget);
+  if (!name.empty()) evaluator.define(name, std::move(value));
+  Result<Data> result = evaluator.metered([&] { return evaluator.run(root); });
+  return {std::move(result), evaluator.cost()};
 }
 
 std::string as_message(const Result<Value>& result) {
   constexpr std::size_t kMaxMessageBytes = 5 * 1024;
-  const std::string_view text = result ? trim(result->as_string()) : "";
+  const std::string_view text = result ? skiff::trim(result->as_string()) : "";
   return text.size() > kMaxMessageBytes || text.find('\n') != std::string_view::npos
              ? ""
              : std::string(text);
 }
-
-bool Program::uses(std::string_view variable) const { return used_.contains(variable); }
 
 }  // namespace skiff::api::cel

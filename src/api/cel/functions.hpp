@@ -15,50 +15,63 @@ namespace skiff::api::cel {
 // The evaluation context passed to functions.
 struct EvalContext {
   const Bindings& bindings;
-  std::uint64_t& budget;
-
-  // Charges a data-dependent cost. Returns false if the budget is exhausted.
-  bool charge_cost(std::uint64_t cost) {
-    if (!deduct(cost)) return false;
-    LoopAllowance::charge(clamp_product(clamp_size(cost), WorkMeter::kPerCostUnit));
-    return true;
-  }
-  // The same, for a cost that does not stand for work of the evaluator.
-  bool deduct(std::uint64_t cost) {
-    const bool enough = cost <= budget;
-    budget -= std::min(cost, budget);
-    return enough;
-  }
 };
+
+// Charges `count` elements that a function creates, where upstream's cost does not bound them.
+inline void charge_elements(std::size_t count) {
+  WorkMeter::charge(clamp_product(count, WorkMeter::kPerCostUnit));
+}
+// The same for text that it builds.
+inline void charge_text(std::size_t bytes) {
+  constexpr std::size_t kWorkPerByte = 8;
+  WorkMeter::charge(clamp_product(bytes, kWorkPerByte));
+}
 
 // For a method, the receiver is the first argument.
 using Arguments = std::span<const Data>;
 using Function = Result<Data> (*)(EvalContext& context, Arguments arguments);
 
+// Which expressions may call a function.
+enum class Scope : std::uint8_t {
+  all,
+  lists,     // cel-go's lists extension, which 1.34 allows only in stored ones
+  mutation,  // those of Extension::mutation, and stored ones
+  stored,    // Kubernetes lacks it, but 0.1.0 had it
+};
+
 struct FunctionEntry {
   std::string_view name;
-  // Gets as many arguments as one of the signatures has, but of any types.
+  // Gets as many arguments as one of the signatures has, but of any types. Null for what only
+  // the type checker resolves.
   Function function;
   // "(int, int) int" for functions, "string.(string) bool" for methods, with ";" between. A and B
   // are type parameters; T is each of the types in `each` in turn.
   std::string_view signatures;
   std::string_view each = "";
+  Scope scope = Scope::all;
   std::size_t max_arguments = 0;  // set if `function` takes more than the signatures list
 };
 
 // The function tables, for the type checker and the evaluator. A name may have several rows.
 std::span<const FunctionEntry> operator_functions();  // operators.cpp
+std::span<const FunctionEntry> time_functions();      // times.cpp
 std::span<const FunctionEntry> text_functions();      // functions_text.cpp
 std::span<const FunctionEntry> list_functions();      // functions_list.cpp
+std::span<const FunctionEntry> quantity_functions();  // functions_quantity.cpp
+std::span<const FunctionEntry> url_functions();       // functions_url.cpp
 std::span<const FunctionEntry> net_functions();       // functions_net.cpp
 std::span<const FunctionEntry> access_functions();    // functions_access.cpp
 
-// Evaluates an AST with one variable that is not a document.
-Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
-                           std::uint64_t& budget);
+struct Evaluation {
+  Result<Data> result;
+  std::uint64_t cost = 0;  // upstream's; the budget is charged more if the work was higher
+};
+// Evaluates an AST, optionally with one variable that is not a document.
+Evaluation evaluate_tree(const Node& root, const Bindings& bindings, std::uint64_t& budget,
+                         std::string_view name = "", Data value = {});
 
 // Null if no function (or method) has this name and number of arguments, the receiver not counted.
-Function find_function(std::string_view name, bool method, std::size_t arguments);
+const FunctionEntry* find_function(std::string_view name, bool method, std::size_t arguments);
 
 inline Error no_overload() {
   return make_error(Code::bad_request, kNoOverload, "no such overload");
@@ -66,8 +79,13 @@ inline Error no_overload() {
 inline Error cost_limit_error() {
   return {Code::too_large, "operation cancelled: actual cost limit exceeded"};
 }
-// Charges the cost of sorting or pairwise comparison. Returns false if it exceeds the budget.
-bool charge_pairs(EvalContext& context, const std::vector<Data>& items);
+// A semantic version in a device's attribute or a quantity in its capacity, as a value.
+Result<Data> semver_of(const std::string& text);
+Result<Data> quantity_of(const std::string& text);
+// The order of two semantic versions or two quantities.
+std::optional<int> compare_opaque(const Opaque& a, const Opaque& b);
+// The length of the pattern that upstream takes a named format to have.
+std::uint64_t format_pattern_size(const Data& format);
 // The items in the order of their keys. Keys must be of one type that has an order.
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys);
 inline Error evaluation_error(std::string reason) { return {Code::bad_request, std::move(reason)}; }

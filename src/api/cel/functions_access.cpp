@@ -1,6 +1,8 @@
 // The CEL authorizer library:
 // authorizer.group('apps').resource('deployments').check('create').allowed()
 #include "cel/functions.hpp"
+#include "formats/formats.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -9,8 +11,10 @@ using AuthorizerCheck = OpaqueOf<Opaque::Kind::authorizer>;
 using Decision = OpaqueOf<Opaque::Kind::decision>;
 
 // Returns the authorizer check with one more attribute set.
-template <const char* part>
+template <const char* part, bool required = false>
 Result<Data> with(EvalContext&, AuthorizerCheck authorizer, const std::string& text) {
+  if (required && skiff::trim(text).empty())
+    return evaluation_error(std::string(part) + " must not be empty");
   Opaque next = authorizer.value;
   next.parts[part] = text;
   return make_opaque(std::move(next));
@@ -27,6 +31,10 @@ constexpr char kLabelSelector[] = "labelSelector";
 
 Result<Data> service_account(EvalContext&, AuthorizerCheck authorizer, const std::string& ns,
                              const std::string& name) {
+  if (!dns1123_subdomain_errors(name).empty())
+    return evaluation_error("Invalid service account name");
+  if (!dns1123_label_errors(ns).empty())
+    return evaluation_error("Invalid service account namespace");
   Opaque next = authorizer.value;
   next.parts["user"] = "system:serviceaccount:" + ns + ":" + name;
   return make_opaque(std::move(next));
@@ -35,9 +43,6 @@ Result<Data> service_account(EvalContext&, AuthorizerCheck authorizer, const std
 Result<Data> check_access(EvalContext& context, AuthorizerCheck authorizer,
                           const std::string& verb) {
   if (!context.bindings.authorizer) return no_overload();
-  // Upstream charges a cost of 350,000 per authorizer check.
-  constexpr std::size_t kCheckCost = 350'000;
-  if (!context.deduct(kCheckCost)) return cost_limit_error();
   const auto part = [&](const char* name) {
     const auto at = authorizer->parts.find(name);
     return at == authorizer->parts.end() ? std::string() : at->second;
@@ -64,11 +69,11 @@ Result<Data> errored(EvalContext&, Decision) { return Data(false); }
 
 constexpr FunctionEntry kAccessTable[] = {
     {"group", typed<with<kGroup>>, "authorizer.(string) groupcheck"},
-    {"resource", typed<with<kResource>>, "groupcheck.(string) resourcecheck"},
+    {"resource", typed<with<kResource, true>>, "groupcheck.(string) resourcecheck"},
     {"subresource", typed<with<kSubresource>>, "resourcecheck.(string) resourcecheck"},
     {"namespace", typed<with<kNamespace>>, "resourcecheck.(string) resourcecheck"},
     {"name", typed<with<kName>>, "resourcecheck.(string) resourcecheck"},
-    {"path", typed<with<kPath>>, "authorizer.(string) pathcheck"},
+    {"path", typed<with<kPath, true>>, "authorizer.(string) pathcheck"},
     {"fieldSelector", typed<with<kFieldSelector>>, "resourcecheck.(string) resourcecheck"},
     {"labelSelector", typed<with<kLabelSelector>>, "resourcecheck.(string) resourcecheck"},
     {"serviceAccount", typed<service_account>, "authorizer.(string, string) authorizer"},

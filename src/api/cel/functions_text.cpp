@@ -2,9 +2,11 @@
 // formats.
 #include <re2/re2.h>
 
+#include "cel/formatting.hpp"
 #include "cel/functions.hpp"
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
+#include "formats/request_uri.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -24,6 +26,12 @@ std::vector<std::size_t> character_offsets(std::string_view text) {
   return out;
 }
 
+// The offset of the next character, or one beyond the end.
+std::size_t after_character(std::string_view text, std::size_t at) {
+  for (++at; at < text.size() && (text[at] & 0xc0) == 0x80;) ++at;
+  return at;
+}
+
 // In the worst case, a search compares `part` at every position.
 void charge_search(const std::string& text, const std::string& part) {
   WorkMeter::charge(clamp_product(text.size(), part.size() / 32));
@@ -33,8 +41,7 @@ void charge_search(const std::string& text, const std::string& part) {
 constexpr std::size_t kPieceWork = 2 * WorkMeter::kPerCostUnit;
 
 template <bool (*test)(const std::string&, const std::string&)>
-Result<Data> text_test(EvalContext& context, const std::string& s, const std::string& t) {
-  if (!context.charge_cost(s.size() / 10)) return cost_limit_error();
+Result<Data> text_test(EvalContext&, const std::string& s, const std::string& t) {
   return Data(test(s, t));
 }
 bool contains_substring(const std::string& s, const std::string& t) {
@@ -49,8 +56,6 @@ Result<std::shared_ptr<const Regex>> regex_for(EvalContext& context, Arguments a
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
-  if (!context.charge_cost(clamp_product(s->size(), pattern->size()) / 40))
-    return cost_limit_error();
   if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
   // Only the rules of CRDs have a schema, and only they can always move to a worker thread.
   const RegexUse use = context.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
@@ -82,7 +87,7 @@ Result<std::size_t> limit_at(Arguments a, std::size_t index) {
   if (a.size() <= index) return SIZE_MAX;
   const auto* limit = a[index].get<std::int64_t>();
   if (!limit) return no_overload();
-  return *limit < 0 ? SIZE_MAX : static_cast<std::size_t>(*limit);
+  return *limit < 0 ? SIZE_MAX : clamp_size(*limit);
 }
 
 Result<Data> find_all(EvalContext& context, Arguments a, std::size_t limit,
@@ -92,14 +97,17 @@ Result<Data> find_all(EvalContext& context, Arguments a, std::size_t limit,
   const std::string& pattern = *a[1].get<std::string>();
   const bool reads_ahead = may_read_ahead(pattern);
   re2::StringPiece found;
+  std::size_t previous_end = std::string::npos;
   for (std::size_t at = 0; at <= text.size() && out.size() < limit;) {
     if (!regex->get()->Match(text, at, text.size(), re2::RE2::UNANCHORED, &found, 1)) break;
-    out.emplace_back(std::string(found));
+    const std::size_t end = static_cast<std::size_t>(found.data() - text.data()) + found.size();
+    // An empty match directly after another does not count.
+    if (!found.empty() || end != previous_end) out.emplace_back(std::string(found));
+    previous_end = end;
     const std::string_view searched =
         std::string_view(text).substr(at, reads_ahead ? text.size() : pattern.size());
     WorkMeter::charge(kPieceWork + searched.size() + regex->match_steps(searched) / 8);
-    at = static_cast<std::size_t>(found.data() - text.data()) +
-         std::max<std::size_t>(found.size(), 1);
+    at = found.empty() ? after_character(text, end) : end;
   }
   return Data();
 }
@@ -134,10 +142,11 @@ Result<Data> index_of(EvalContext&, Arguments a) {
   std::size_t from = last ? std::string::npos : 0;
   if (a.size() == 3) {
     const auto* i = a[2].get<std::int64_t>();
+    if (!i) return no_overload();
+    if (t->empty()) return Data(*i);
+    if (*i < 0) return evaluation_error(fmt::format("index out of range: {}", *i));
     const auto at = character_offsets(*s);
-    if (!i || *i < 0 || clamp_size(*i) >= at.size()) {
-      return evaluation_error("index out of range");
-    }
+    if (clamp_size(*i) >= at.size() - 1) return Data(std::int64_t{-1});
     from = at[clamp_size(*i)];
   }
   charge_search(*s, *t);
@@ -153,10 +162,25 @@ Result<Data> ascii_case(EvalContext&, const std::string& s) {
 }
 
 Result<Data> trim(EvalContext&, const std::string& s) {
-  return Data(std::string(skiff::trim(s, " \t\n\v\f\r")));
+  // Unicode's White_Space property
+  constexpr std::string_view kSpaces[] = {
+      " ",      "\t",     "\n",     "\v",     "\f",     "\r",     "\xc2\x85", "\u00a0", "\u1680",
+      "\u2000", "\u2001", "\u2002", "\u2003", "\u2004", "\u2005", "\u2006",   "\u2007", "\u2008",
+      "\u2009", "\u200a", "\u2028", "\u2029", "\u202f", "\u205f", "\u3000"};
+  std::string_view rest = s;
+  for (std::size_t before = 0; before != rest.size();) {
+    WorkMeter::charge(WorkMeter::kPerCostUnit / 4);
+    before = rest.size();
+    for (const std::string_view space : kSpaces) {
+      while (rest.starts_with(space)) rest.remove_prefix(space.size());
+      while (rest.ends_with(space)) rest.remove_suffix(space.size());
+    }
+  }
+  return Data(std::string(rest));
 }
 
-Result<Data> replace(EvalContext& context, Arguments a) {
+// The empty string occurs before each character and at the end.
+Result<Data> replace(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text from = a[1].get<std::string>();
   const Text to = a[2].get<std::string>();
@@ -165,32 +189,29 @@ Result<Data> replace(EvalContext& context, Arguments a) {
   charge_search(*s, *from);
   std::string out;
   std::size_t at = 0;
-  while (left != 0 && !from->empty()) {
-    const std::size_t found = s->find(*from, at);
-    if (found == std::string::npos) break;
+  for (std::size_t found = s->find(*from); left != 0 && found != std::string::npos; --left) {
+    charge_text(2 + to->size());
     out.append(*s, at, found - at).append(*to);
     at = found + from->size();
-    if (!context.charge_cost(1 + to->size() / 10)) return cost_limit_error();
-    --left;
+    found = s->find(*from, from->empty() ? after_character(*s, at) : at);
   }
   return Data(out.append(*s, at));
 }
 
-Result<Data> split_string(EvalContext& context, Arguments a) {
+// The empty string separates characters.
+Result<Data> split_string(EvalContext&, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text by = a[1].get<std::string>();
   if (!s || !by) return no_overload();
   SKIFF_TRY(const std::size_t limit, limit_at(a, 2));
   std::vector<Data> out;
-  if (limit == 0) return make_list({});
-  if (!context.charge_cost(s->size() / 10)) return cost_limit_error();
+  if (limit == 0 || (s->empty() && by->empty())) return make_list({});
   charge_search(*s, *by);
   std::size_t at = 0;
   while (out.size() + 1 < limit) {
     WorkMeter::charge(kPieceWork);
-    const std::size_t found =
-        by->empty() ? (at + 1 < s->size() ? at + 1 : std::string::npos) : s->find(*by, at);
-    if (found == std::string::npos) break;
+    const std::size_t found = by->empty() ? after_character(*s, at) : s->find(*by, at);
+    if (found >= s->size()) break;
     out.emplace_back(s->substr(at, found - at));
     at = found + by->size();
   }
@@ -198,23 +219,18 @@ Result<Data> split_string(EvalContext& context, Arguments a) {
   return make_list(std::move(out));
 }
 
-Result<Data> join(EvalContext& context, Arguments a) {
-  if (!is_list(a[0])) return no_overload();
-  std::string separator;
-  if (a.size() == 2) {
-    const Text s = a[1].get<std::string>();
-    if (!s) return no_overload();
-    separator = *s;
-  }
+Result<Data> join(EvalContext&, Arguments a) {
+  if (!is_list(a[0]) || (a.size() == 2 && !a[1].is<std::string>())) return no_overload();
+  const std::string separator = a.size() == 2 ? *a[1].get<std::string>() : "";
   std::string out;
   bool first = true;
   for (const Data& d : items_of(a[0])) {
     const Text s = d.get<std::string>();
     if (!s) return no_overload();
+    charge_text(separator.size() + s->size());
     if (!first) out += separator;
     first = false;
     out += *s;
-    if (!context.charge_cost(1 + (separator.size() + s->size()) / 10)) return cost_limit_error();
   }
   return Data(std::move(out));
 }
@@ -252,60 +268,10 @@ Result<Data> reverse(EvalContext&, Arguments a) {
 }
 
 // "%s has %d of %.2f".format([...])
-Result<Data> format(EvalContext& context, const std::string& s, const std::vector<Data>& values) {
-  std::string out;
-  std::size_t next = 0;
-  for (std::size_t i = 0; i < s.size(); ++i) {
-    if (s[i] != '%') {
-      out += s[i];
-      continue;
-    }
-    if (++i == s.size()) return evaluation_error("unexpected end of string");
-    if (s[i] == '%') {
-      out += '%';
-      continue;
-    }
-    int precision = 6;
-    if (s[i] == '.') {
-      for (precision = 0, ++i; i < s.size() && s[i] >= '0' && s[i] <= '9'; ++i)
-        precision = std::min(precision * 10 + (s[i] - '0'), 100);
-      if (i == s.size()) return evaluation_error("unexpected end of string");
-    }
-    if (next == values.size()) return evaluation_error(fmt::format("index {} out of range", next));
-    const Value v = to_json_value(values[next++]);
-    switch (s[i]) {
-      case 's':
-        out += v.is_string() ? v.as_string() : to_json(v);
-        break;
-      case 'd':
-        if (!v.is_int()) return evaluation_error("decimal clause can only be used on integers");
-        out += fmt::to_string(v.as_int());
-        break;
-      case 'f':
-      case 'e':
-        if (!v.is_number())
-          return evaluation_error("fixed-point clause can only be used on doubles");
-        out += s[i] == 'f' ? fmt::format("{:.{}f}", v.as_double(), precision)
-                           : fmt::format("{:.{}e}", v.as_double(), precision);
-        break;
-      case 'x':
-      case 'X':
-      case 'o':
-        if (!v.is_int())
-          return evaluation_error("this formatting clause can only be used on integers");
-        out += fmt::format(fmt::runtime(std::string("{:") + s[i] + "}"),
-                           static_cast<std::uint64_t>(v.as_int()));
-        break;
-      case 'b':
-        out +=
-            fmt::format("{:b}", static_cast<std::uint64_t>(v.is_bool() ? v.as_bool() : v.as_int()));
-        break;
-      default:
-        return evaluation_error("unrecognized formatting clause \"" + std::string(1, s[i]) + "\"");
-    }
-    if (!context.charge_cost(1 + out.size() / 100)) return cost_limit_error();
-  }
-  return Data(std::move(out));
+Result<Data> format(EvalContext&, const std::string& s, const std::vector<Data>& values) {
+  SKIFF_TRY(const Format parsed, parse_format(s));
+  SKIFF_TRY(std::string text, apply_format(parsed, values));
+  return Data(std::move(text));
 }
 
 // A key as a step of a JSON pointer (RFC 6901).
@@ -317,24 +283,29 @@ Result<Data> escape_key(EvalContext&, const std::string& s) {
 
 struct NamedFormat {
   std::string_view name;
+  std::uint64_t pattern_size;                // for the cost
   ErrorMessages (*check)(std::string_view);  // null: the OpenAPI format of that name
   const char* message = "";                  // for an OpenAPI format
 };
 
+ErrorMessages uri_errors(std::string_view text) {
+  return RequestUri::parse(text) ? ErrorMessages() : ErrorMessages{"invalid URI"};
+}
+
 constexpr NamedFormat kFormats[] = {
-    {"dns1123Label", dns1123_label_errors},
-    {"dns1123Subdomain", dns1123_subdomain_errors},
-    {"dns1035Label", dns1035_label_errors},
-    {"dns1123LabelPrefix", dns1123_label_errors},
-    {"dns1123SubdomainPrefix", dns1123_subdomain_errors},
-    {"dns1035LabelPrefix", dns1035_label_errors},
-    {"qualifiedName", label_key_errors},
-    {"labelValue", label_value_errors},
-    {"uri", nullptr, "invalid URI"},
-    {"uuid", nullptr, "does not match the UUID format"},
-    {"byte", nullptr, "invalid base64"},
-    {"date", nullptr, "invalid date"},
-    {"datetime", nullptr, "invalid datetime"},
+    {"dns1123Label", 30, dns1123_label_errors},
+    {"dns1123Subdomain", 60, dns1123_subdomain_errors},
+    {"dns1035Label", 30, dns1035_label_errors},
+    {"dns1123LabelPrefix", 30, dns1123_label_errors},
+    {"dns1123SubdomainPrefix", 60, dns1123_subdomain_errors},
+    {"dns1035LabelPrefix", 30, dns1035_label_errors},
+    {"qualifiedName", 60, label_key_errors},
+    {"labelValue", 40, label_value_errors},
+    {"uri", 1103, uri_errors},
+    {"uuid", 70, nullptr, "does not match the UUID format"},
+    {"byte", 84, nullptr, "invalid base64"},
+    {"date", 71, nullptr, "invalid date"},
+    {"datetime", 71, nullptr, "invalid datetime"},
 };
 
 template <std::size_t index>
@@ -354,8 +325,9 @@ Result<Data> validate(EvalContext&, OpaqueOf<Opaque::Kind::format> format, const
   for (const NamedFormat& f : kFormats) {
     if (f.name != format->text) continue;
     std::string text = s;
-    // A generateName prefix may end with a dash.
-    if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
+    // A generateName prefix may end with a dash. Upstream also masks the character before that.
+    if (f.name.ends_with("Prefix") && text.size() > 1 && text.ends_with('-'))
+      text.replace(text.size() - 2, 2, "a");
     ErrorMessages messages = f.check ? f.check(text) : ErrorMessages();
     if (!f.check && !has_openapi_format(f.name, text)) messages.emplace_back(f.message);
     if (messages.empty()) return Data(Optional{});
@@ -366,8 +338,7 @@ Result<Data> validate(EvalContext&, OpaqueOf<Opaque::Kind::format> format, const
 }
 
 // Formats a string as a CEL literal.
-Result<Data> quote(EvalContext& context, const std::string& s) {
-  context.charge_cost(s.size() / 10);
+Result<Data> quote(EvalContext&, const std::string& s) {
   constexpr std::string_view kSpecial = "\a\b\f\n\r\t\v\\\"";
   constexpr std::string_view kEscaped = "abfnrtv\\\"";
   std::string out = "\"";
@@ -394,9 +365,10 @@ constexpr FunctionEntry kTextTable[] = {
     {"split", split_string, "string.(string) list(string);string.(string, int) list(string)"},
     {"join", join, "list(string).() string;list(string).(string) string"},
     {"substring", substring, "string.(int) string;string.(int, int) string"},
-    {"reverse", reverse, "string.() string;list(A).() list(A)"},
+    {"reverse", reverse, "list(A).() list(A)", "", Scope::lists},
+    {"reverse", reverse, "string.() string", "", Scope::stored},
     {"format", typed<format>, "string.(list(dyn)) string"},
-    {"jsonpatch.escapeKey", typed<escape_key>, "(string) string"},
+    {"jsonpatch.escapeKey", typed<escape_key>, "(string) string", "", Scope::mutation},
     {"strings.quote", typed<quote>, "(string) string"},
     {"format.named", typed<format_named>, "(string) optional(format)"},
     {"validate", typed<validate>, "format.(string) optional(list(string))"},
@@ -418,6 +390,13 @@ constexpr FunctionEntry kTextTable[] = {
 }  // namespace
 
 std::span<const FunctionEntry> text_functions() { return kTextTable; }
+
+std::uint64_t format_pattern_size(const Data& format) {
+  const Opaque* named = opaque_of(format, Opaque::Kind::format);
+  for (const NamedFormat& f : kFormats)
+    if (named && f.name == named->text) return f.pattern_size;
+  return 1;
+}
 
 // `indexOf` and `lastIndexOf` are methods of lists, too.
 Result<Data> text_index_of(EvalContext& context, Arguments a, bool last) {

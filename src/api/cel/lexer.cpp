@@ -1,6 +1,8 @@
 #include "cel/lexer.hpp"
 
 #include <charconv>
+#include <cmath>
+#include <cstdlib>
 
 #include "codec/json_text.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -14,17 +16,17 @@ class Lexer {
  public:
   explicit Lexer(std::string_view text) : text_(text) {}
 
-  Result<std::vector<Token>> run() {
+  Result<Tokens> run() {
     for (;;) {
       skip_space();
       Token t;
       t.at = at_;
       if (at_ == text_.size()) {
-        out_.push_back(std::move(t));
+        out_.all.push_back(std::move(t));
         return std::move(out_);
       }
       SKIFF_CHECK(token(t));
-      out_.push_back(std::move(t));
+      out_.all.push_back(std::move(t));
     }
   }
 
@@ -34,6 +36,10 @@ class Lexer {
   }
   Error syntax_error(std::string_view reason) const {
     return error_at(text_, at_, "Syntax error: " + std::string(reason));
+  }
+
+  void note_nonstandard(std::string_view reason) {
+    if (!out_.nonstandard) out_.nonstandard = syntax_error(reason);
   }
 
   void skip_space() {
@@ -80,6 +86,7 @@ class Lexer {
   Result<void> quoted_name(Token& t) {
     const auto end = text_.find('`', at_ + 1);
     if (end == std::string_view::npos) return syntax_error("unterminated field name");
+    note_nonstandard("unsupported syntax: '`'");
     t.type = Token::Type::name;
     t.text = text_.substr(at_ + 1, end - at_ - 1);
     at_ = end + 1;
@@ -89,6 +96,7 @@ class Lexer {
   Result<void> number(Token& t) {
     t.type = Token::Type::literal;
     const bool hex = peek() == '0' && (peek(1) == 'x' || peek(1) == 'X');
+    if (hex && peek(1) == 'X') note_nonstandard("invalid int literal");
     if (hex) at_ += 2;
     const std::size_t begin = at_;
     bool is_double = false;
@@ -102,14 +110,14 @@ class Lexer {
       is_double = true;
       ++at_;
       if (peek() == '+' || peek() == '-') ++at_;
+      if (!is_digit(peek())) note_nonstandard("invalid double literal");
       while (is_digit(peek())) ++at_;
     }
     const char* first = text_.data() + begin;
     const char* last = text_.data() + at_;
     if (is_double) {
-      double d = 0;
-      if (std::from_chars(first, last, d).ec != std::errc())
-        return syntax_error("invalid double literal");
+      const double d = std::strtod(std::string(first, last).c_str(), nullptr);
+      if (std::isinf(d)) return syntax_error("invalid double literal");
       t.literal = Data(d);
       return {};
     }
@@ -145,6 +153,7 @@ class Lexer {
       raw = raw || peek(i) == 'r' || peek(i) == 'R';
       bytes = bytes || peek(i) == 'b' || peek(i) == 'B';
     }
+    if (prefix == 2 && lower(text_.substr(at_, 2)) != "br") note_nonstandard("invalid prefix");
     at_ += prefix;
     std::string quote(1, peek());
     if (peek(1) == quote[0] && peek(2) == quote[0]) quote = std::string(3, quote[0]);
@@ -156,6 +165,10 @@ class Lexer {
       }
       if (peek() == '\\' && !raw) {
         SKIFF_CHECK(escape(out, bytes));
+      } else if (peek() == '\r') {  // every kind of line break is \n
+        if (quote.size() == 1) note_nonstandard("unterminated string");
+        if (peek(1) != '\n') out += '\n';
+        ++at_;
       } else {
         out += text_[at_++];
       }
@@ -194,6 +207,7 @@ class Lexer {
       value = value * base + static_cast<unsigned>(d);
       ++at_;
     }
+    if (bytes && digits >= 4) note_nonstandard("invalid escape sequence");
     if (bytes && digits < 4) {
       out += static_cast<char>(value);
     } else if (value > 0x10ffff || (value >= 0xd800 && value < 0xe000)) {
@@ -206,7 +220,7 @@ class Lexer {
 
   std::string_view text_;
   std::size_t at_ = 0;
-  std::vector<Token> out_;
+  Tokens out_;
 };
 
 }  // namespace
@@ -217,11 +231,11 @@ Error error_at(std::string_view text, std::size_t at, std::string_view message) 
   const auto line =
       1 + std::count(text.begin(), text.begin() + static_cast<std::ptrdiff_t>(begin), '\n');
   const std::string_view source_line = text.substr(begin, text.find('\n', begin) - begin);
-  const std::size_t column = at - begin;
+  const std::size_t column = character_count(text.substr(begin, at - begin));
   return bad_request(fmt::format("ERROR: <input>:{}:{}: {}\n | {}\n | {}^", line, column + 1,
                                  message, source_line, std::string(column, '.')));
 }
 
-Result<std::vector<Token>> tokenize(std::string_view text) { return Lexer(text).run(); }
+Result<Tokens> tokenize(std::string_view text) { return Lexer(text).run(); }
 
 }  // namespace skiff::api::cel

@@ -1,6 +1,7 @@
 // The CEL lexer.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -24,6 +25,10 @@ struct Token {
 //    | ........^
 Error error_at(std::string_view text, std::size_t at, std::string_view message);
 
-Result<std::vector<Token>> tokenize(std::string_view text);
+struct Tokens {
+  std::vector<Token> all;            // the last one is the end
+  std::optional<Error> nonstandard;  // the first spelling that only stored expressions may have
+};
+Result<Tokens> tokenize(std::string_view text);
 
 }  // namespace skiff::api::cel

@@ -1,37 +1,43 @@
-// CEL operators, type conversions and time functions.
-#include <charconv>
+// CEL operators and type conversions.
 #include <cmath>
+#include <cstdlib>
 #include <limits>
 
+#include "cel/formatting.hpp"
 #include "cel/functions.hpp"
-#include "skiff/api/time_zone.hpp"
+#include "cel/times.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
 
-__extension__ using Int128 = __int128;
-
-constexpr std::chrono::seconds kFirstSecond(-62'135'596'800);
-constexpr std::chrono::seconds kLastSecond(253'402'300'799);
-
 Error overflow() { return evaluation_error("integer overflow"); }
 
-Result<Data> equals(EvalContext&, Arguments a) { return Data(equal(a[0], a[1])); }
+// Kubernetes' own kinds of values refuse to be compared with others.
+Result<Data> equals(EvalContext&, Arguments a) {
+  const auto* json = a[0].get<Json>();
+  const bool is_strict = a[0].is<std::shared_ptr<const Opaque>>() || (json && json->schema);
+  if (is_strict && !a[1].is_null() && type_name(a[0]) != type_name(a[1])) return no_overload();
+  return Data(equal(a[0], a[1]));
+}
 Result<Data> not_equals(EvalContext&, Arguments a) { return Data(!equal(a[0], a[1])); }
 
 template <class Compare>
 Result<Data> ordered(EvalContext&, Arguments a) {
   const auto order = compare(a[0], a[1]);
+  if (!order && is_number(a[0]) && is_number(a[1]))
+    return evaluation_error("NaN values cannot be ordered");
   if (!order) return no_overload();
   return Data(Compare()(*order, 0));
 }
 
-Result<Data> in(EvalContext& context, Arguments a) {
+Result<Data> in(EvalContext&, Arguments a) {
   if (is_map(a[1])) return Data(lookup(a[1], a[0]) != nullptr);
   if (!is_list(a[1])) return no_overload();
-  const std::vector<Data> items = items_of(a[1]);
-  context.charge_cost(items.size());
-  return Data(std::ranges::any_of(items, [&](const Data& d) { return equal(d, a[0]); }));
+  const auto* built = a[1].get<List>();
+  for (std::size_t i = 0; i < size_of(a[1]); ++i)
+    if (built ? equal((*built->items)[i], a[0]) : equal(item_of(a[1], i), a[0])) return Data(true);
+  return Data(false);
 }
 
 Result<Data> not_(EvalContext&, bool b) { return Data(!b); }
@@ -55,53 +61,24 @@ Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
   return no_overload();
 }
 
-// CEL's timestamps are limited to the years 1 to 9999.
-Result<Data> checked_timestamp(WallTime time) {
-  if (time < WallTime(kFirstSecond) || time >= WallTime(kLastSecond + std::chrono::seconds(1)))
-    return evaluation_error("timestamp overflow");
-  return Data(Timestamp{time});
-}
-
-WallTime::duration wall_duration(DurationValue d) {
-  return std::chrono::duration_cast<WallTime::duration>(d.value);
-}
-
-Result<Data> checked_duration(Int128 nanoseconds) {
-  if (nanoseconds < INT64_MIN || nanoseconds > INT64_MAX) return overflow();
-  return Data(DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(nanoseconds))});
-}
-
-Int128 nanoseconds_of(DurationValue d) { return d.value.count(); }
-
-Result<Data> add(EvalContext& context, Arguments a) {
-  if (const auto* x = a[0].get<std::string>(), *y = a[1].get<std::string>(); x && y) {
-    if (!context.charge_cost((x->size() + y->size()) / 10)) return cost_limit_error();
+Result<Data> add(EvalContext&, Arguments a) {
+  charge_text(text_bytes(a[0]) + text_bytes(a[1]));
+  if (const auto* x = a[0].get<std::string>(), *y = a[1].get<std::string>(); x && y)
     return Data(*x + *y);
-  }
-  if (const auto* x = a[0].get<Bytes>(), *y = a[1].get<Bytes>(); x && y) {
-    if (!context.charge_cost((x->value.size() + y->value.size()) / 10)) return cost_limit_error();
+  if (const auto* x = a[0].get<Bytes>(), *y = a[1].get<Bytes>(); x && y)
     return Data(Bytes{x->value + y->value});
-  }
   if (is_list(a[0]) && is_list(a[1])) {
-    if (!context.charge_cost(size_of(a[0]) + size_of(a[1]))) return cost_limit_error();
+    charge_elements(size_of(a[0]) + size_of(a[1]));
     return concatenate(a[0], a[1]);
   }
-  const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
-  const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return checked_duration(nanoseconds_of(*s) + nanoseconds_of(*t));
-  if (m && t) return checked_timestamp(m->value + wall_duration(*t));
-  if (s && n) return checked_timestamp(n->value + wall_duration(*s));
+  if (is_time(a[0])) return add_times(a[0], a[1]);
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_add_overflow(x, y, out); },
       [](double x, double y) { return x + y; });
 }
 
 Result<Data> subtract(EvalContext&, Arguments a) {
-  const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
-  const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return checked_duration(nanoseconds_of(*s) - nanoseconds_of(*t));
-  if (m && n) return checked_duration(Int128((m->value - n->value).count()) * 1000);
-  if (m && t) return checked_timestamp(m->value - wall_duration(*t));
+  if (is_time(a[0])) return subtract_times(a[0], a[1]);
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_sub_overflow(x, y, out); },
       [](double x, double y) { return x - y; });
@@ -113,7 +90,8 @@ Result<Data> negate(EvalContext&, Arguments a) {
     return Data(-*i);
   }
   if (const auto* d = a[0].get<double>()) return Data(-*d);
-  if (const auto* s = a[0].get<DurationValue>()) return checked_duration(-nanoseconds_of(*s));
+  if (const auto* s = a[0].get<DurationValue>())
+    return subtract_times(Data(DurationValue{}), Data(*s));
   return no_overload();
 }
 
@@ -148,11 +126,23 @@ Result<Data> size(EvalContext&, Arguments a) {
 Result<Data> type(EvalContext&, Arguments a) { return Data(TypeName{type_name(a[0])}); }
 Result<Data> identity_function(EvalContext&, Arguments a) { return a[0]; }
 
-template <class T>
-std::optional<T> parse_number(const std::string& text) {
-  T out{};
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), out);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
+// As Go's strconv.ParseFloat. An underscore may separate two digits.
+std::optional<double> parse_double(const std::string& given) {
+  std::string text = lower(given);
+  const std::size_t sign = text.starts_with('+') || text.starts_with('-') ? 1 : 0;
+  const std::string_view digits = std::string_view(text).substr(sign);
+  const bool infinite = digits == "inf" || digits == "infinity";
+  const bool numeric = !digits.empty() && (is_digit(digits[0]) || digits[0] == '.');
+  if (!numeric && !infinite && text != "nan") return std::nullopt;
+  const bool hex = digits.starts_with("0x");
+  if (hex && text.find('p') == text.npos) return std::nullopt;
+  const auto is_part = [&](char c) { return hex ? hex_digit(c) >= 0 || c == 'x' : is_digit(c); };
+  for (std::size_t i = 1; i < text.size(); ++i)
+    if (text[i] == '_' && !(is_part(text[i - 1]) && is_part(text[i + 1]))) return std::nullopt;
+  std::erase(text, '_');
+  char* end = nullptr;
+  const double out = std::strtod(text.c_str(), &end);
+  if (end != text.data() + text.size() || (std::isinf(out) && !infinite)) return std::nullopt;
   return out;
 }
 
@@ -167,13 +157,12 @@ Result<Data> to_int(EvalContext&, Arguments a) {
     return Data(static_cast<std::int64_t>(*d));
   }
   if (const auto* s = a[0].get<std::string>()) {
-    if (const auto n = parse_number<std::int64_t>(*s)) return Data(*n);
+    if (const auto n = parse_signed(*s)) return Data(*n);
     return evaluation_error("strconv.ParseInt: parsing \"" + *s + "\": invalid syntax");
   }
-  if (const auto* m = a[0].get<Timestamp>()) {
-    return Data(static_cast<std::int64_t>(
-        std::chrono::duration_cast<std::chrono::seconds>(m->value.time_since_epoch()).count()));
-  }
+  if (const auto* m = a[0].get<Timestamp>())
+    return Data(std::int64_t{m->seconds.time_since_epoch().count()});
+  if (const auto* d = a[0].get<DurationValue>()) return Data(std::int64_t{d->value.count()});
   return no_overload();
 }
 
@@ -189,7 +178,7 @@ Result<Data> to_uint(EvalContext&, Arguments a) {
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (const auto n = parse_number<std::uint64_t>(*s)) return Data(Unsigned{*n});
+  if (const auto n = parse_integer<std::uint64_t>(*s)) return Data(Unsigned{*n});
   return evaluation_error("strconv.ParseUint: parsing \"" + *s + "\": invalid syntax");
 }
 
@@ -199,20 +188,15 @@ Result<Data> to_double(EvalContext&, Arguments a) {
   if (const auto* u = a[0].get<Unsigned>()) return Data(static_cast<double>(u->value));
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (const auto n = parse_number<double>(*s)) return Data(*n);
+  if (const auto n = parse_double(*s)) return Data(*n);
   return evaluation_error("strconv.ParseFloat: parsing \"" + *s + "\": invalid syntax");
 }
 
 Result<Data> to_string(EvalContext&, Arguments a) {
-  if (a[0].is<std::string>()) return a[0];
-  if (const auto* b = a[0].get<Bytes>()) {
-    if (!is_utf8(b->value))
-      return evaluation_error("invalid UTF-8 in bytes, cannot convert to string");
-    return Data(b->value);
-  }
-  if (is_list(a[0]) || is_map(a[0]) || a[0].is_null()) return no_overload();
-  const Value v = to_json_value(a[0]);
-  return Data(v.is_string() ? v.as_string() : to_json(v));
+  for (const Opaque::Kind kind : {Opaque::Kind::ip, Opaque::Kind::cidr})
+    if (const Opaque* address = opaque_of(a[0], kind)) return Data(address->text);
+  SKIFF_TRY(std::string text, scalar_text(a[0]));
+  return Data(std::move(text));
 }
 
 Result<Data> to_bytes(EvalContext&, Arguments a) {
@@ -233,131 +217,28 @@ Result<Data> to_bool(EvalContext&, Arguments a) {
   return evaluation_error("strconv.ParseBool: parsing \"" + *s + "\": invalid syntax");
 }
 
-Result<Data> to_duration(EvalContext&, Arguments a) {
-  if (a[0].is<DurationValue>()) return a[0];
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  if (const auto duration_value = parse_cel_duration(*s)) return Data(*duration_value);
-  return evaluation_error("time: invalid duration \"" + *s + "\"");
-}
-
-Result<Data> to_timestamp(EvalContext&, Arguments a) {
-  if (a[0].is<Timestamp>()) return a[0];
-  if (const auto* i = a[0].get<std::int64_t>()) {
-    const std::chrono::seconds seconds(*i);
-    if (seconds < kFirstSecond || seconds > kLastSecond)
-      return evaluation_error("timestamp overflow");
-    return Data(Timestamp{WallTime(seconds)});
-  }
-  const auto* s = a[0].get<std::string>();
-  if (!s) return no_overload();
-  if (const auto at = parse_time(*s)) return Data(Timestamp{*at});
-  return evaluation_error("parsing time \"" + *s + "\": invalid timestamp");
-}
-
-enum class TimeField : std::uint8_t {
-  year,
-  month,
-  day_of_month,
-  date,
-  day_of_week,
-  day_of_year,
-  hours,
-  minutes,
-  seconds,
-  millis
-};
-
-// Local time minus UTC, where `zone` is an offset ("+02:00") or a name ("Europe/Berlin").
-std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime when) {
-  const bool minus = zone.starts_with('-');
-  const std::string text = zone.substr(minus || zone.starts_with('+') ? 1 : 0);
-  const auto colon = text.find(':');
-  const auto h = parse_number<int>(text.substr(0, colon));
-  if (!h || colon == std::string::npos) {
-    constexpr std::size_t kParsingWork = 32 * WorkMeter::kPerCostUnit;
-    WorkMeter::charge(kParsingWork);
-    const Result<TimeZone> named = TimeZone::find(zone);
-    if (!named) return std::nullopt;
-    return named->at(std::chrono::floor<std::chrono::seconds>(when)).offset;
-  }
-  const auto m = parse_number<int>(text.substr(colon + 1));
-  if (!m) return std::nullopt;
-  const std::chrono::seconds offset = std::chrono::hours(*h) + std::chrono::minutes(*m);
-  return minus ? -offset : offset;
-}
-
-// Returns a timestamp's component (in UTC or a time zone), or a duration's total in that unit.
-template <TimeField part>
-Result<Data> time_part(EvalContext&, Arguments a) {
-  using namespace std::chrono;
-  if (const auto* duration_value = a[0].get<DurationValue>()) {
-    const auto n = duration_value->value;
-    if (part == TimeField::hours) return Data(std::int64_t{duration_cast<hours>(n).count()});
-    if (part == TimeField::minutes) return Data(std::int64_t{duration_cast<minutes>(n).count()});
-    if (part == TimeField::seconds) return Data(std::int64_t{duration_cast<seconds>(n).count()});
-    if (part == TimeField::millis)
-      return Data(std::int64_t{duration_cast<milliseconds>(n).count() % 1000});
-    return no_overload();
-  }
-  const auto* timestamp = a[0].get<Timestamp>();
-  if (!timestamp) return no_overload();
-  auto t = timestamp->value;
-  if (a.size() == 2) {
-    const auto* zone = a[1].get<std::string>();
-    if (!zone) return no_overload();
-    const auto offset = offset_in(*zone, t);
-    if (!offset) return evaluation_error("unknown time zone " + *zone);
-    t += *offset;
-  }
-  const auto day = floor<days>(t);
-  const year_month_day date{sys_days(day.time_since_epoch())};
-  const auto in_day = duration_cast<milliseconds>(t - day).count();
-  switch (part) {
-    case TimeField::year:
-      return Data(std::int64_t{static_cast<int>(date.year())});
-    case TimeField::month:
-      return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.month())) - 1);
-    case TimeField::day_of_month:
-      return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.day())) - 1);
-    case TimeField::date:
-      return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.day())));
-    case TimeField::day_of_week:
-      return Data(static_cast<std::int64_t>(weekday(sys_days(date)).c_encoding()));
-    case TimeField::day_of_year:
-      return Data(static_cast<std::int64_t>(
-          (sys_days(date) - sys_days(date.year() / January / 1)).count()));
-    case TimeField::hours:
-      return Data(static_cast<std::int64_t>(in_day / 3'600'000));
-    case TimeField::minutes:
-      return Data(static_cast<std::int64_t>(in_day / 60'000 % 60));
-    case TimeField::seconds:
-      return Data(static_cast<std::int64_t>(in_day / 1000 % 60));
-    case TimeField::millis:
-      return Data(static_cast<std::int64_t>(in_day % 1000));
-  }
-  return no_overload();
-}
-
 constexpr std::string_view kOrdered = "bool int uint double string bytes duration timestamp";
 constexpr std::string_view kNumbers = "int uint double";
+
+constexpr std::string_view kMixedNumbers =
+    "(int, double) bool;(int, uint) bool;(uint, double) bool;(uint, int) bool;"
+    "(double, int) bool;(double, uint) bool";
 
 constexpr FunctionEntry kOperatorsTable[] = {
     {"==", equals, "(A, A) bool"},
     {"!=", not_equals, "(A, A) bool"},
     // Numbers of different types may be compared, but not equated.
     {"<", ordered<std::less<>>, "(T, T) bool", kOrdered},
-    {"<", ordered<std::less<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {"<", ordered<std::less<>>, kMixedNumbers},
     {"<=", ordered<std::less_equal<>>, "(T, T) bool", kOrdered},
-    {"<=", ordered<std::less_equal<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {"<=", ordered<std::less_equal<>>, kMixedNumbers},
     {">", ordered<std::greater<>>, "(T, T) bool", kOrdered},
-    {">", ordered<std::greater<>>, "(int, T) bool;(uint, T) bool;(double, T) bool", kNumbers},
+    {">", ordered<std::greater<>>, kMixedNumbers},
     {">=", ordered<std::greater_equal<>>, "(T, T) bool", kOrdered},
-    {">=", ordered<std::greater_equal<>>, "(int, T) bool;(uint, T) bool;(double, T) bool",
-     kNumbers},
+    {">=", ordered<std::greater_equal<>>, kMixedNumbers},
     {"in", in, "(A, list(A)) bool;(A, map(A, B)) bool"},
     {"!", typed<not_>, "(bool) bool"},
-    {"+", add, "(T, T) T", "int uint double string bytes duration"},
+    {"+", add, "(T, T) T", "bytes double duration int string uint"},
     {"+", add,
      "(list(A), list(A)) list(A);(timestamp, duration) timestamp;"
      "(duration, timestamp) timestamp"},
@@ -368,37 +249,24 @@ constexpr FunctionEntry kOperatorsTable[] = {
     {"/", divide<false>, "(T, T) T", kNumbers},
     {"%", divide<true>, "(int, int) int;(uint, uint) uint"},
     {"size", size, "(T) int;T.() int", "string bytes list(A) map(A, B)"},
-    {"type", type, "(A) type"},
+    {"type", type, "(A) type(A)"},
     {"dyn", identity_function, "(A) dyn"},
-    {"int", to_int, "(T) int", "int uint double string timestamp"},
+    {"int", to_int, "(T) int", "int uint double string timestamp duration"},
     {"uint", to_uint, "(T) uint", "int uint double string"},
     {"double", to_double, "(T) double", "int uint double string"},
     {"string", to_string, "(T) string",
      "bool int uint double string bytes duration timestamp ip cidr"},
     {"bytes", to_bytes, "(bytes) bytes;(string) bytes"},
     {"bool", to_bool, "(bool) bool;(string) bool"},
-    {"duration", to_duration, "(duration) duration;(string) duration;(int) duration"},
-    {"timestamp", to_timestamp, "(timestamp) timestamp;(string) timestamp;(int) timestamp"},
-    {"getFullYear", time_part<TimeField::year>, "timestamp.() int;timestamp.(string) int"},
-    {"getMonth", time_part<TimeField::month>, "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfMonth", time_part<TimeField::day_of_month>,
-     "timestamp.() int;timestamp.(string) int"},
-    {"getDate", time_part<TimeField::date>, "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfWeek", time_part<TimeField::day_of_week>, "timestamp.() int;timestamp.(string) int"},
-    {"getDayOfYear", time_part<TimeField::day_of_year>, "timestamp.() int;timestamp.(string) int"},
-    {"getHours", time_part<TimeField::hours>,
-     "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getMinutes", time_part<TimeField::minutes>,
-     "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getSeconds", time_part<TimeField::seconds>,
-     "timestamp.() int;timestamp.(string) int;duration.() int"},
-    {"getMilliseconds", time_part<TimeField::millis>,
-     "timestamp.() int;timestamp.(string) int;duration.() int"},
     // The evaluator implements these itself.
-    {"&&", nullptr, "(bool, bool) bool"},
-    {"||", nullptr, "(bool, bool) bool"},
     {"?:", nullptr, "(bool, A, A) A"},
-    {"[]", nullptr, "(list(A), int) A;(map(A, B), A) B"},
+    {"[]", nullptr,
+     "(list(A), int) A;(map(A, B), A) B;"
+     "(optional(list(A)), int) optional(A);(optional(map(A, B)), A) optional(B)"},
+    {"[?]", nullptr,
+     "(list(A), int) optional(A);(optional(list(A)), int) optional(A);"
+     "(map(A, B), A) optional(B);(optional(map(A, B)), A) optional(B)"},
+    {"cel.@mapInsert", nullptr, "(map(A, B), map(A, B)) map(A, B)"},
 };
 
 }  // namespace

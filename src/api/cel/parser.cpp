@@ -1,56 +1,62 @@
 // The CEL parser, following cel-spec's grammar. Macros become dedicated AST nodes.
 #include <algorithm>
 
-#include "cel/functions.hpp"
 #include "cel/lexer.hpp"
+#include "cel/signatures.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::api::cel {
 namespace {
 
-constexpr int kMaxDepth = 64;
-// Chains such as a.b.c and 1 + 2 + 3 are parsed in a loop, but checked and evaluated by recursion.
-constexpr int kMaxHeight = 250;
+constexpr std::size_t kMaxCodePoints = 100'000;
+// Of nesting, and of chains such as a.b.c and 1 + 2 + 3, which are checked and evaluated by
+// recursion.
+constexpr int kMaxDepth = 250;
 
 struct MacroShape {
   std::string_view name;
+  Node::Macro macro;
   std::size_t variables;
   std::size_t bodies;
 };
 // range.name(variables..., bodies...)
 constexpr MacroShape kMacros[] = {
-    {"all", 1, 1},
-    {"all", 2, 1},
-    {"exists", 1, 1},
-    {"exists", 2, 1},
-    {"exists_one", 1, 1},
-    {"existsOne", 1, 1},
-    {"existsOne", 2, 1},
-    {"filter", 1, 1},
-    {"map", 1, 1},
-    {"map", 1, 2},
-    {"transformList", 2, 1},
-    {"transformList", 2, 2},
-    {"transformMap", 2, 1},
-    {"transformMap", 2, 2},
-    {"transformMapEntry", 2, 1},
-    {"transformMapEntry", 2, 2},
-    {"sortBy", 1, 1},
-    {"optMap", 1, 1},
-    {"optFlatMap", 1, 1},
+    {"all", Node::Macro::all, 1, 1},
+    {"all", Node::Macro::all, 2, 1},
+    {"exists", Node::Macro::exists, 1, 1},
+    {"exists", Node::Macro::exists, 2, 1},
+    {"exists_one", Node::Macro::exists_one, 1, 1},
+    {"exists_one", Node::Macro::exists_one, 2, 1},
+    {"existsOne", Node::Macro::exists_one, 1, 1},
+    {"existsOne", Node::Macro::exists_one, 2, 1},
+    {"filter", Node::Macro::filter, 1, 1},
+    {"map", Node::Macro::to_list, 1, 1},
+    {"map", Node::Macro::to_list, 1, 2},
+    {"transformList", Node::Macro::to_list, 2, 1},
+    {"transformList", Node::Macro::to_list, 2, 2},
+    {"transformMap", Node::Macro::to_map, 2, 1},
+    {"transformMap", Node::Macro::to_map, 2, 2},
+    {"transformMapEntry", Node::Macro::to_pairs, 2, 1},
+    {"transformMapEntry", Node::Macro::to_pairs, 2, 2},
+    {"sortBy", Node::Macro::sort_by, 1, 1},
+    {"optMap", Node::Macro::opt_map, 1, 1},
+    {"optFlatMap", Node::Macro::opt_flat_map, 1, 1},
+    {"bind", Node::Macro::bind, 1, 2},
 };
 
 class Parser {
  public:
-  Parser(std::string_view text, std::vector<Token> tokens, const std::set<std::string>& variables,
-         std::set<std::string, std::less<>>& used)
-      : text_(text), tokens_(std::move(tokens)), variables_(variables), used_(used) {}
+  Parser(std::string_view text, Tokens tokens)
+      : text_(text), tokens_(std::move(tokens.all)), nonstandard_(std::move(tokens.nonstandard)) {
+    tokens_.push_back(tokens_.back());  // looking one ahead is always safe
+  }
 
-  Result<NodePtr> run() {
+  Result<Parsed> run() {
     SKIFF_TRY(NodePtr root, expression());
     if (current().type != Token::Type::end) return unexpected();
-    return root;
+    return Parsed{std::move(root), std::move(nonstandard_)};
   }
 
  private:
@@ -70,17 +76,22 @@ class Parser {
     const std::string what = current().type == Token::Type::end ? "<EOF>" : current().text;
     return error(current().at, "Syntax error: unexpected '" + what + "'");
   }
+  void note_nonstandard(std::size_t at, std::string_view reason) {
+    if (!nonstandard_) nonstandard_ = error(at, reason);
+  }
   Result<void> expect(std::string_view symbol) {
     if (accept(symbol)) return {};
     return error(current().at, "Syntax error: expected '" + std::string(symbol) + "'");
   }
   Result<std::string> identifier() {
     if (current().type != Token::Type::name) return unexpected();
+    if (is_keyword(current().text))
+      note_nonstandard(current().at, "Syntax error: unexpected '" + current().text + "'");
     return tokens_[at_++].text;
   }
 
-  static std::shared_ptr<Node> make(Type type, std::size_t at, std::vector<NodePtr> children = {},
-                                    std::string text = "") {
+  static NodePtr make(Type type, std::size_t at, std::vector<NodePtr> children = {},
+                      std::string text = "") {
     auto node = std::make_shared<Node>();
     node->type = type;
     node->text = std::move(text);
@@ -89,28 +100,26 @@ class Parser {
     return node;
   }
   Result<void> check_height(const Node& node) const {
-    if (node.height <= kMaxHeight) return {};
+    if (node.height <= kMaxDepth + 1) return {};
     return error(node.at, "max recursion depth exceeded");
   }
   static void add_child(Node& node, NodePtr child) {
     node.height = std::max(node.height, child->height + 1);
     node.children.push_back(std::move(child));
   }
-  static NodePtr operation(std::string name, std::size_t at, std::vector<NodePtr> children) {
-    return make(Type::call, at, std::move(children), std::move(name));
-  }
 
   Result<NodePtr> expression() {
     const ScopeExit leave([this] { --depth_; });
-    if (++depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
+    if (++depth_ > kMaxDepth)
+      return error(current().at, "expression recursion limit exceeded: 250");
     SKIFF_TRY(NodePtr condition, logical_or());
     const std::size_t at = current().at;
     if (!accept("?")) return condition;
     SKIFF_TRY(NodePtr if_true, logical_or());
     SKIFF_CHECK(expect(":"));
     SKIFF_TRY(NodePtr if_false, expression());
-    return NodePtr(make(Type::conditional, at,
-                        {std::move(condition), std::move(if_true), std::move(if_false)}));
+    return make(Type::conditional, at,
+                {std::move(condition), std::move(if_true), std::move(if_false)});
   }
 
   Result<NodePtr> logical_or() { return logic("||", Type::logical_or); }
@@ -157,28 +166,41 @@ class Parser {
       const bool is_operator = (t.type == Token::Type::symbol || t.text == "in") &&
                                std::find(ops.begin(), ops.end(), t.text) != ops.end();
       if (!is_operator) return left;
-      const std::string name = t.text;
-      const std::size_t at = t.at;
       ++at_;
       SKIFF_TRY(NodePtr right, binary(level + 1));
-      left = operation(name, at, {std::move(left), std::move(right)});
+      left = make(Type::call, t.at, {std::move(left), std::move(right)}, t.text);
     }
   }
 
+  bool at_negative_number() const {
+    const Data& next = tokens_[at_ + 1].literal;
+    return is("-") && (next.is<std::int64_t>() || next.is<double>());
+  }
+
+  // Two equal operators cancel each other, whatever their operand is.
   Result<NodePtr> unary() {
-    const ScopeExit leave([this] { --depth_; });
-    if (++depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
-    const std::size_t at = current().at;
-    if (accept("!")) {
-      SKIFF_TRY(NodePtr inner, unary());
-      return operation("!", at, {std::move(inner)});
+    std::vector<const Token*> pending;
+    const bool repeats_minus = is("-") && !at_negative_number();
+    while (is("!") || (is("-") && (!at_negative_number() || repeats_minus))) {
+      if (is("-") && is_minimum_int(tokens_[at_ + 1])) {
+        note_nonstandard(current().at, "Syntax error: invalid int literal");
+        break;
+      }
+      const Token& t = tokens_[at_++];
+      if (!pending.empty() && pending.back()->text == t.text) {
+        pending.pop_back();
+        continue;
+      }
+      pending.push_back(&t);
+      if ((t.text == "-") != repeats_minus)
+        note_nonstandard(t.at, "Syntax error: unexpected '" + t.text + "'");
     }
-    if (accept("-")) {
-      if (is_minimum_int(current())) return literal();
-      SKIFF_TRY(NodePtr inner, unary());
-      return operation("-", at, {std::move(inner)});
+    SKIFF_TRY(NodePtr out, member());
+    for (; !pending.empty(); pending.pop_back()) {
+      SKIFF_CHECK(check_height(*out));
+      out = make(Type::call, pending.back()->at, {std::move(out)}, pending.back()->text);
     }
-    return member();
+    return out;
   }
 
   Result<NodePtr> member() {
@@ -190,176 +212,95 @@ class Parser {
         const bool optional = accept("?");
         SKIFF_TRY(const std::string name, identifier());
         if (!optional && is("(")) {
-          SKIFF_TRY(left, method(std::move(left), name, at));
+          SKIFF_TRY(left, method(std::move(left), name));
           continue;
         }
-        auto node = make(Type::select, at, {std::move(left)}, name);
-        node->optional = optional;
-        left = std::move(node);
+        left = make(Type::select, at, {std::move(left)}, name);
+        left->optional = optional;
       } else if (accept("[")) {
         const bool optional = accept("?");
         SKIFF_TRY(NodePtr index, expression());
         SKIFF_CHECK(expect("]"));
-        auto node = make(Type::index, at, {std::move(left), std::move(index)});
-        node->optional = optional;
-        left = std::move(node);
+        left = make(Type::index, at, {std::move(left), std::move(index)});
+        left->optional = optional;
       } else {
         return left;
       }
     }
   }
 
-  // Returns "a.b.c" if `node` is a plain qualified name, as in math.greatest(x).
-  static std::string path_of(const Node& node) {
-    if (node.type == Type::name) return node.text;
-    if (node.type != Type::select || node.optional) return {};
-    const std::string left = path_of(*node.children[0]);
-    return left.empty() ? left : left + "." + node.text;
-  }
-
-  static bool is_library(std::string_view name) {
-    static constexpr std::string_view kNames[] = {
-        "cel", "math", "sets", "lists", "strings", "optional", "format", "ip", "jsonpatch"};
-    return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
-  }
-
-  Result<NodePtr> method(NodePtr receiver, const std::string& name, std::size_t at) {
-    ++at_;  // (
-    const std::string library = path_of(*receiver);
-    if (library == "cel" && name == "bind") return bind(at);
-    if (!(is_library(library) && !is_bound(library))) {
-      SKIFF_TRY(NodePtr macro, macro_call(receiver, name, at));
-      if (macro) return macro;
+  Result<NodePtr> method(NodePtr receiver, const std::string& name) {
+    const std::size_t at = current().at;
+    SKIFF_TRY(std::vector<NodePtr> operands, arguments());
+    for (const MacroShape& m : kMacros) {
+      if (m.name != name || m.variables + m.bodies != operands.size()) continue;
+      if (m.macro != Node::Macro::bind || qualified_name(*receiver) == "cel")
+        return macro(m, at, std::move(receiver), operands);
     }
-    SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
-    if (is_library(library) && !is_bound(library)) return call(library + "." + name, at, arguments);
-    if (!find_function(name, true, arguments.size())) return undeclared_reference(name, at);
-    arguments.insert(arguments.begin(), std::move(receiver));
-    auto node = make(Type::call, at, std::move(arguments), name);
+    const std::string qualified = qualified_name(*receiver) + "." + name;
+    if (find_function(qualified, false, operands.size()))
+      return make(Type::call, at, std::move(operands), qualified);
+    operands.insert(operands.begin(), std::move(receiver));
+    NodePtr node = make(Type::call, at, std::move(operands), name);
     node->method = true;
-    return NodePtr(std::move(node));
+    return node;
   }
 
-  Error undeclared_reference(const std::string& name, std::size_t at) const {
-    return error(at, "undeclared reference to '" + name + "' (in container '')");
-  }
-
-  Result<NodePtr> call(const std::string& name, std::size_t at, std::vector<NodePtr> arguments) {
-    if (!find_function(name, false, arguments.size())) return undeclared_reference(name, at);
-    return operation(name, at, std::move(arguments));
-  }
-
-  Result<NodePtr> bind(std::size_t at) {
-    SKIFF_TRY(const std::string name, identifier());
-    SKIFF_CHECK(expect(","));
-    SKIFF_TRY(NodePtr value, expression());
-    SKIFF_CHECK(expect(","));
-    bound_.push_back(name);
-    auto body = expression();
-    bound_.pop_back();
-    if (!body) return body;
-    SKIFF_CHECK(expect(")"));
-    auto node = make(Type::bind, at, {std::move(value), std::move(*body)});
-    node->names = {name};
-    return NodePtr(std::move(node));
-  }
-
-  // Returns null if this is not a macro. Called after the opening parenthesis.
-  Result<NodePtr> macro_call(const NodePtr& range, const std::string& name, std::size_t at) {
-    std::vector<std::string> names;
-    std::size_t ahead = at_;
-    while (tokens_[ahead].type == Token::Type::name &&
-           tokens_[ahead + 1].type == Token::Type::symbol && tokens_[ahead + 1].text == "," &&
-           names.size() < 2) {
-      names.push_back(tokens_[ahead].text);
-      ahead += 2;
+  Result<NodePtr> macro(const MacroShape& shape, std::size_t at, NodePtr range,
+                        std::span<const NodePtr> operands) {
+    NodePtr node = make(Type::macro, at, {}, std::string(shape.name));
+    node->macro = shape.macro;
+    if (shape.name == "existsOne" && shape.variables == 1)
+      note_nonstandard(at, "existsOne needs two variables; with one, use exists_one");
+    for (const NodePtr& variable : operands.first(shape.variables)) {
+      if (variable->type != Type::name)
+        return error(variable->at, "argument must be a simple name");
+      if (variable->text == "__result__")
+        note_nonstandard(variable->at, "iteration variable overwrites accumulator variable");
+      if (contains(node->names, variable->text))
+        note_nonstandard(variable->at, "duplicate variable name: " + variable->text);
+      node->names.push_back(variable->text);
     }
-    const auto known = [&](std::size_t variables, std::size_t bodies) {
-      return std::any_of(std::begin(kMacros), std::end(kMacros), [&](const MacroShape& m) {
-        return m.name == name && m.variables == variables && m.bodies == bodies;
-      });
-    };
-    const bool is_macro_name = std::any_of(std::begin(kMacros), std::end(kMacros),
-                                           [&](const MacroShape& m) { return m.name == name; });
-    if (!is_macro_name || names.empty()) return NodePtr();
-    // `x.map(a, b, c)` may have one variable and two bodies, or two and one: kMacros decides.
-    const std::size_t arguments = count_arguments();
-    while (!names.empty() && !known(names.size(), arguments - names.size())) names.pop_back();
-    if (names.empty()) return NodePtr();
-    at_ += 2 * names.size();
-    bound_.insert(bound_.end(), names.begin(), names.end());
-    auto bodies = list(")");
-    bound_.resize(bound_.size() - names.size());
-    if (!bodies) return bodies.error();
-    if (bodies->size() != arguments - names.size()) return error(at, "unexpected trailing comma");
-    bodies->insert(bodies->begin(), range);
-    auto node = make(Type::macro, at, std::move(*bodies), name);
-    node->names = std::move(names);
-    return NodePtr(std::move(node));
+    if (shape.macro != Node::Macro::bind) add_child(*node, std::move(range));
+    for (const NodePtr& body : operands.subspan(shape.variables)) add_child(*node, body);
+    return node;
   }
 
-  // How many arguments follow up to the closing parenthesis.
-  std::size_t count_arguments() const {
-    std::size_t count = 1;
-    int open = 0;
-    for (std::size_t i = at_; tokens_[i].type != Token::Type::end; ++i) {
-      if (tokens_[i].type != Token::Type::symbol) continue;
-      const std::string& s = tokens_[i].text;
-      if (s == "(" || s == "[" || s == "{") ++open;
-      if (s == ")" || s == "]" || s == "}") {
-        if (open-- == 0) return count;
-      }
-      if (s == "," && open == 0) ++count;
-    }
-    return count;
-  }
-
-  // Parses expressions up to and including `end`.
-  Result<std::vector<NodePtr>> list(std::string_view end) {
+  // Parses a list of expressions in parentheses.
+  Result<std::vector<NodePtr>> arguments() {
     std::vector<NodePtr> out;
-    while (!accept(end)) {
+    for (++at_; !accept(")");) {
       if (!out.empty()) {
         SKIFF_CHECK(expect(","));
-        if (accept(end)) return out;
+        if (is(")")) note_nonstandard(current().at, "Syntax error: unexpected ')'");
+        if (accept(")")) break;
       }
-      SKIFF_TRY(NodePtr item, expression());
-      out.push_back(std::move(item));
+      SKIFF_TRY(out.emplace_back(), expression());
     }
     return out;
   }
 
-  bool is_bound(std::string_view name) const {
-    return std::find(bound_.begin(), bound_.end(), name) != bound_.end();
-  }
-
   Result<NodePtr> name() {
-    const Token t = current();
-    ++at_;
+    const Token& t = current();
     if (t.text == "true" || t.text == "false" || t.text == "null") {
-      auto node = make(Type::literal, t.at);
+      ++at_;
+      NodePtr node = make(Type::literal, t.at);
       if (t.text != "null") node->literal = Data(t.text == "true");
-      return NodePtr(std::move(node));
+      return node;
     }
-    if (accept("(")) {
-      if (t.text == "has") return has(t.at);
-      SKIFF_TRY(std::vector<NodePtr> arguments, list(")"));
-      return call(t.text, t.at, std::move(arguments));
-    }
-    if (std::size_t after = structure_brace(); after != 0) return structure(t, after);
-    if (!is_bound(t.text)) {
-      if (variables_.contains(t.text)) {
-        used_.insert(t.text);
-      } else if (!is_library(t.text) && !is_type(t.text)) {
-        return undeclared_reference(t.text, t.at);
-      }
-    }
-    return NodePtr(make(Type::name, t.at, {}, t.text));
-  }
-
-  static bool is_type(std::string_view name) {
-    static constexpr std::string_view kTypes[] = {"bool",  "int",  "uint", "double",    "string",
-                                                  "bytes", "list", "map",  "null_type", "type"};
-    return std::find(std::begin(kTypes), std::end(kTypes), name) != std::end(kTypes);
+    SKIFF_CHECK(identifier());
+    if (is_reserved_word(t.text)) note_nonstandard(t.at, "reserved identifier: " + t.text);
+    if (const std::size_t brace = structure_brace(); brace != 0) return structure(t, brace);
+    if (!is("(")) return make(Type::name, t.at, {}, t.text);
+    const std::size_t at = current().at;
+    SKIFF_TRY(std::vector<NodePtr> operands, arguments());
+    if (t.text != "has" || operands.size() != 1)
+      return make(Type::call, at, std::move(operands), t.text);
+    const Node& field = *operands.front();
+    constexpr std::string_view kInvalid = "invalid argument to has() macro";
+    if (field.type != Type::select) return error(field.at, kInvalid);
+    if (field.optional) note_nonstandard(field.at, kInvalid);
+    return make(Type::has, at, field.children, field.text);
   }
 
   // Name{...} or a.b.Name{...}: returns the index of the brace, or 0 if no struct literal follows.
@@ -375,38 +316,33 @@ class Parser {
   Result<NodePtr> structure(const Token& first, std::size_t brace) {
     std::string type = first.text;
     for (; at_ < brace; ++at_) type += current().text;
-    ++at_;
-    return elements(make(Type::structure, first.at, {}, std::move(type)), "}");
-  }
-
-  Result<NodePtr> has(std::size_t at) {
-    SKIFF_TRY(NodePtr field, expression());
-    SKIFF_CHECK(expect(")"));
-    if (field->type != Type::select) return error(at, "invalid argument to has() macro");
-    return NodePtr(make(Type::has, at, field->children, field->text));
+    return elements(make(Type::structure, tokens_[at_++].at, {}, std::move(type)), "}");
   }
 
   // The lexer reads 9223372036854775808 as this value. It is valid only after a minus sign.
   static bool is_minimum_int(const Token& t) {
     const auto* number = t.literal.get<std::int64_t>();
-    return t.type == Token::Type::literal && number != nullptr && *number == INT64_MIN;
+    return number != nullptr && *number == INT64_MIN;
   }
 
   NodePtr literal() {
-    auto node = make(Type::literal, current().at);
-    node->literal = current().literal;
-    ++at_;
+    NodePtr node = make(Type::literal, current().at);
+    const bool negative = accept("-") && !is_minimum_int(current());
+    node->literal = tokens_[at_++].literal;
+    if (!negative) return node;
+    const auto* whole = node->literal.get<std::int64_t>();
+    node->literal = whole ? Data(-*whole) : Data(-*node->literal.get<double>());
     return node;
   }
 
   Result<NodePtr> primary() {
     const Token& t = current();
     if (is_minimum_int(t)) return error(t.at, "Syntax error: invalid int literal");
-    if (t.type == Token::Type::literal) return literal();
+    if (t.type == Token::Type::literal || at_negative_number()) return literal();
     if (t.type == Token::Type::name) return name();
-    const std::size_t at = t.at;
     if (accept(".")) {  // .name: resolved in the root scope
       if (current().type != Token::Type::name) return unexpected();
+      if (is_keyword(current().text)) note_nonstandard(t.at, "Syntax error: unexpected '.'");
       return name();
     }
     if (accept("(")) {
@@ -414,18 +350,14 @@ class Parser {
       SKIFF_CHECK(expect(")"));
       return inner;
     }
-    if (accept("[")) return elements(make(Type::list, at), "]");
-    if (accept("{")) return elements(make(Type::map, at), "}");
+    if (accept("[")) return elements(make(Type::list, t.at), "]");
+    if (accept("{")) return elements(make(Type::map, t.at), "}");
     return unexpected();
   }
 
   // Parses the elements of a list, map or struct literal into `node`, up to and including `end`.
-  Result<NodePtr> elements(std::shared_ptr<Node> node, std::string_view end) {
-    while (!accept(end)) {
-      if (!node->children.empty()) {
-        SKIFF_CHECK(expect(","));
-        if (accept(end)) break;
-      }
+  Result<NodePtr> elements(NodePtr node, std::string_view end) {
+    while (!is(end) && !is(",")) {
       node->optional_elements.push_back(accept("?"));
       if (node->type != Type::list) {
         SKIFF_TRY(NodePtr key, node->type == Type::map ? expression() : field_name());
@@ -434,33 +366,42 @@ class Parser {
       }
       SKIFF_TRY(NodePtr value, expression());
       add_child(*node, std::move(value));
+      if (!accept(",")) break;
     }
-    return NodePtr(std::move(node));
+    if (node->children.empty()) accept(",");
+    SKIFF_CHECK(expect(end));
+    return node;
   }
 
   Result<NodePtr> field_name() {
-    auto key = make(Type::literal, current().at);
+    NodePtr key = make(Type::literal, current().at);
     SKIFF_TRY(std::string name, identifier());
     key->literal = Data(std::move(name));
-    return NodePtr(std::move(key));
+    return key;
   }
 
   std::string_view text_;
   std::vector<Token> tokens_;
-  const std::set<std::string>& variables_;
-  std::set<std::string, std::less<>>& used_;
+  std::optional<Error> nonstandard_;
   std::size_t at_ = 0;
-  int depth_ = 0;                   // of the recursion, which the input controls
-  std::vector<std::string> bound_;  // variables of the enclosing macros
+  int depth_ = 0;  // of the recursion, which the input controls
 };
 
 }  // namespace
 
-Result<NodePtr> parse(std::string_view text, const std::set<std::string>& variables,
-                      std::set<std::string, std::less<>>& used) {
-  SKIFF_TRY(std::vector<Token> tokens, tokenize(text));
-  tokens.push_back(tokens.back());  // looking one ahead is always safe
-  return Parser(text, std::move(tokens), variables, used).run();
+std::string qualified_name(const Node& node) {
+  constexpr int kMaxParts = 16;  // keeps the check of a long chain linear
+  if (node.type == Node::Type::name) return node.text;
+  if (node.type != Node::Type::select || node.optional || node.height > kMaxParts) return {};
+  const std::string left = qualified_name(*node.children[0]);
+  return left.empty() ? left : left + "." + node.text;
+}
+
+Result<Parsed> parse(std::string_view text) {
+  if (character_count(text) > kMaxCodePoints)
+    return bad_request("the expression is longer than 100,000 characters");
+  SKIFF_TRY(Tokens tokens, tokenize(text));
+  return Parser(text, std::move(tokens)).run();
 }
 
 }  // namespace skiff::api::cel

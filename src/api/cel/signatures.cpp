@@ -18,6 +18,7 @@ struct TypeKeyword {
 
 constexpr TypeKeyword kTypeKeywords[] = {
     {"dyn", Kind::dyn},
+    {"null", Kind::null},
     {"bool", Kind::boolean},
     {"int", Kind::integer},
     {"uint", Kind::uinteger},
@@ -111,8 +112,9 @@ using Table = std::unordered_map<std::string_view, std::vector<Signature>>;
 
 Table read_table() {
   Table out;
-  for (const auto rows : {operator_functions(), text_functions(), list_functions(), net_functions(),
-                          access_functions()}) {
+  for (const auto rows :
+       {operator_functions(), time_functions(), text_functions(), list_functions(),
+        quantity_functions(), net_functions(), url_functions(), access_functions()}) {
     for (const FunctionEntry& row : rows) {
       for (const std::string_view one : skiff::split(row.signatures, ';')) {
         for (const std::string_view each : split_types(row.each)) {
@@ -133,52 +135,41 @@ std::span<const Signature> signatures_of(std::string_view function) {
   return at->second;
 }
 
-Function find_function(std::string_view name, bool method, std::size_t arguments) {
+const FunctionEntry* find_function(std::string_view name, bool method, std::size_t arguments) {
   const std::size_t count = arguments + (method ? 1 : 0);
   for (const Signature& s : signatures_of(name)) {
     const std::size_t listed = s.arguments.size();
-    if (s.method == method && count >= listed && count <= std::max(listed, s.entry->max_arguments))
-      return s.entry->function;
+    const bool fits = count >= listed && count <= std::max(listed, s.entry->max_arguments);
+    if (s.method == method && fits && s.entry->function) return s.entry;
   }
   return nullptr;
 }
 
-bool accepts(const TypePtr& expected, const TypePtr& actual, Parameters& parameters) {
-  if (expected->kind == Kind::parameter) {
-    const auto bound = parameters.find(expected->name);
-    if (bound == parameters.end() || bound->second->kind == Kind::dyn) {
-      parameters.insert_or_assign(expected->name, actual);
-      return true;
-    }
-    const TypePtr known = bound->second;
-    return accepts(known, actual, parameters);
+Data zero_value(Kind kind) {
+  switch (kind) {
+    case Kind::boolean:
+      return Data(false);
+    case Kind::integer:
+      return Data(std::int64_t{0});
+    case Kind::uinteger:
+      return Data(Unsigned{});
+    case Kind::number:
+      return Data(0.0);
+    case Kind::string:
+      return Data(std::string());
+    case Kind::bytes:
+      return Data(Bytes{});
+    case Kind::duration:
+      return Data(DurationValue{});
+    case Kind::list:
+      return make_list({});
+    case Kind::map:
+      return make_map({});
+    default:
+      return {};
   }
-  if (expected->kind == Kind::dyn || actual->kind == Kind::dyn) return true;
-  // Nullable types may be compared with null.
-  const auto nullable = [](const Type& t) {
-    return t.kind == Kind::object || t.kind == Kind::duration || t.kind == Kind::timestamp ||
-           t.kind == Kind::null || t.kind == Kind::optional;
-  };
-  if (actual->kind == Kind::null) return nullable(*expected);
-  if (expected->kind == Kind::null) return nullable(*actual);
-  if (expected->kind != actual->kind) return false;
-  if (expected->kind == Kind::object) return expected->name == actual->name;
-  const std::size_t count = std::min(expected->inner.size(), actual->inner.size());
-  for (std::size_t i = 0; i < count; ++i) {
-    if (!accepts(expected->inner[i], actual->inner[i], parameters)) return false;
-  }
-  return true;
 }
 
-TypePtr resolved(const TypePtr& type, const Parameters& parameters) {
-  if (type->kind == Kind::parameter) {
-    const auto bound = parameters.find(type->name);
-    return bound == parameters.end() ? plain_type(Kind::dyn) : bound->second;
-  }
-  if (type->inner.empty()) return type;
-  auto out = std::make_shared<Type>(*type);
-  for (TypePtr& inner : out->inner) inner = resolved(inner, parameters);
-  return out;
-}
+TypePtr parse_type(std::string_view text) { return Reader(text, "").type(); }
 
 }  // namespace skiff::api::cel

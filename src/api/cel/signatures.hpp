@@ -1,9 +1,7 @@
 // CEL function signatures for the type checker.
 #pragma once
 
-#include <map>
 #include <span>
-#include <string>
 #include <string_view>
 #include <vector>
 
@@ -22,11 +20,10 @@ struct Signature {
 // Returns all overloads of a function; empty if it is unknown.
 std::span<const Signature> signatures_of(std::string_view function);
 
-// The bindings of type parameters in one call.
-using Parameters = std::map<std::string, TypePtr, std::less<>>;
-// Returns true if `actual` is assignable to `expected`, binding type parameters.
-bool accepts(const TypePtr& expected, const TypePtr& actual, Parameters& parameters);
-// Substitutes the type parameters in `type`. Unbound ones become dyn.
-TypePtr resolved(const TypePtr& type, const Parameters& parameters);
+// The zero or empty value of a type that has one, else null.
+Data zero_value(Type::Kind kind);
+
+// A type as FunctionEntry::signatures spells it, such as "list(string)".
+TypePtr parse_type(std::string_view text);
 
 }  // namespace skiff::api::cel

@@ -44,9 +44,14 @@ TypePtr string_type(const Value& schema) {
   return bounded_type(Kind::string, schema["enum"].empty() ? kMaxRequestBytes - 2 : longest, 2);
 }
 
-TypePtr list_type(const Value& schema) {
-  TypePtr items =
-      type_of_schema(schema["items"], schema["items"]["x-kubernetes-embedded-resource"].as_bool());
+TypePtr type_at(const std::string& name, const Value& schema, bool root);
+
+TypePtr part_type(const std::string& name, const Value& schema) {
+  return type_at(name, schema, schema["x-kubernetes-embedded-resource"].as_bool());
+}
+
+TypePtr list_type(const std::string& name, const Value& schema) {
+  TypePtr items = part_type(name + ".@idx", schema["items"]);
   if (!items) return nullptr;
   const auto maximum = limit(schema, "maxItems");
   auto out = bounded_type(Kind::list,
@@ -55,9 +60,8 @@ TypePtr list_type(const Value& schema) {
   return out;
 }
 
-TypePtr map_type(const Value& schema) {
-  const Value& values = schema["additionalProperties"];
-  TypePtr type = type_of_schema(values, values["x-kubernetes-embedded-resource"].as_bool());
+TypePtr map_type(const std::string& name, const Value& schema) {
+  TypePtr type = part_type(name + ".@elem", schema["additionalProperties"]);
   if (!type) return nullptr;
   const auto maximum = limit(schema, "maxProperties");
   auto out =
@@ -77,29 +81,51 @@ bool declares_type_and_object_meta(const Value& schema) {
 // kind, apiVersion and the name are accessible regardless of the schema.
 void add_type_and_object_meta(Type& object) {
   const TypePtr text = bounded_type(Kind::string, kMaxRequestBytes - 2, 2);
-  object.fields.emplace("kind", text);
-  object.fields.emplace("apiVersion", text);
+  object.fields.insert_or_assign("kind", text);
+  object.fields.insert_or_assign("apiVersion", text);
   auto metadata = bounded_type(Kind::object, 0, 2);
-  metadata->name = "object";
+  metadata->name = object.name + ".metadata";
   metadata->fields = {{"name", text}, {"generateName", text}};
   object.fields.insert_or_assign("metadata", std::move(metadata));
 }
 
-TypePtr object_type(const Value& schema, bool root) {
+// Objects at different places have different types, even if their schemas are equal.
+TypePtr object_at(const std::string& name, const Value& schema, bool root) {
+  constexpr std::size_t kMaxNameBytes = 256;
   auto out = bounded_type(Kind::object, 0, 2);
-  out->name = "object";
+  out->name = name;
   std::set<std::string_view> required;
-  for (const Value& name : schema["required"].items()) required.insert(name.as_string());
+  for (const Value& field : schema["required"].items()) required.insert(field.as_string());
+  // Long names would be copied into each of their fields.
+  const std::string prefix = name.size() <= kMaxNameBytes
+                                 ? name
+                                 : fmt::format("object{:x}", std::hash<std::string>()(name));
   for (const Member& m : schema["properties"].members()) {
-    TypePtr type = type_of_schema(m.value, m.value["x-kubernetes-embedded-resource"].as_bool());
+    TypePtr type = part_type((prefix + ".").append(m.name), m.value);
     if (!type) continue;
     const bool is_required = required.contains(m.name);
     if (is_required && !m.value.has("default"))
       out->min_bytes += m.name.size() + type->min_bytes + 4;
-    if (auto name = escaped(m.name)) out->fields.emplace(std::move(*name), std::move(type));
+    if (auto field = escaped(m.name)) out->fields.emplace(std::move(*field), std::move(type));
   }
   if (root && !declares_type_and_object_meta(schema)) add_type_and_object_meta(*out);
   return out;
+}
+
+TypePtr type_at(const std::string& name, const Value& schema, bool root) {
+  if (schema["x-kubernetes-int-or-string"].as_bool()) {
+    const auto length = limit(schema, "maxLength");
+    return bounded_type(Kind::dyn, length ? *length * 4 : kMaxRequestBytes - 2, 1);
+  }
+  const auto& type = schema["type"].as_string();
+  if (type == "array") return list_type(name, schema);
+  if (type == "string") return string_type(schema);
+  if (type == "boolean") return bounded_type(Kind::boolean, 0, 4);
+  if (type == "number") return bounded_type(Kind::number, 0, 1);
+  if (type == "integer") return bounded_type(Kind::integer, 0, 1);
+  if (type != "object" && !root) return nullptr;
+  if (schema["additionalProperties"].is_object()) return map_type(name, schema);
+  return object_at(name, schema, root);
 }
 
 std::string_view name_of(Kind kind) {
@@ -107,7 +133,7 @@ std::string_view name_of(Kind kind) {
     case Kind::dyn:
       return "dyn";
     case Kind::null:
-      return "null";
+      return "null_type";
     case Kind::boolean:
       return "bool";
     case Kind::integer:
@@ -207,25 +233,18 @@ std::string Type::text() const {
 
 TypePtr plain_type(Kind kind) { return std::make_shared<Type>(Type{.kind = kind}); }
 
-TypePtr optional_type(TypePtr inner) {
-  return std::make_shared<Type>(Type{.kind = Kind::optional, .inner = {std::move(inner)}});
+TypePtr container_type(Kind kind, std::vector<TypePtr> inner) {
+  return std::make_shared<Type>(Type{.kind = kind, .inner = std::move(inner)});
 }
 
-TypePtr type_of_schema(const Value& schema, bool root) {
-  if (schema["x-kubernetes-int-or-string"].as_bool()) {
-    const auto length = limit(schema, "maxLength");
-    return bounded_type(Kind::dyn, length ? *length * 4 : kMaxRequestBytes - 2, 1);
-  }
-  const auto& type = schema["type"].as_string();
-  if (type == "array") return list_type(schema);
-  if (type == "string") return string_type(schema);
-  if (type == "boolean") return bounded_type(Kind::boolean, 0, 4);
-  if (type == "number") return bounded_type(Kind::number, 0, 1);
-  if (type == "integer") return bounded_type(Kind::integer, 0, 1);
-  if (type != "object" && !root) return nullptr;
-  if (schema["additionalProperties"].is_object()) return map_type(schema);
-  return object_type(schema, root);
+TypePtr optional_type(TypePtr inner) { return container_type(Kind::optional, {std::move(inner)}); }
+
+TypePtr object_type(std::string name, std::map<std::string, TypePtr, std::less<>> fields) {
+  return std::make_shared<Type>(
+      Type{.kind = Kind::object, .name = std::move(name), .fields = std::move(fields)});
 }
+
+TypePtr type_of_schema(const Value& schema, bool root) { return type_at("selfType", schema, root); }
 
 TypePtr type_of(const api::Type& type) { return struct_type(type); }
 

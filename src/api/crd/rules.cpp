@@ -41,9 +41,49 @@ const Result<Program>& compiled(const std::string& text) {
   return known.emplace(text, Program::compile(text, variables())).first->second;
 }
 
+cel::Variables rule_variables(const TypePtr& self, bool optional_old_self) {
+  return {{"self", self}, {"oldSelf", optional_old_self ? cel::optional_type(self) : self}};
+}
+
 std::string_view type_of(const Value& schema) {
   const String& type = JSONSchemaProps(schema).type();
   return type.empty() ? std::string_view("object") : std::string_view(type);
+}
+
+// Removes the first name from a rule's fieldPath: `.name`, or `['name']` with backslash escapes.
+std::optional<std::string> next_path_step(std::string_view& rest) {
+  constexpr std::string_view kLetters = "abfnrtv'\\", kEscaped = "\a\b\f\n\r\t\v'\\";
+  if (rest.starts_with('.') && rest.size() > 1) {
+    const std::string name(rest.substr(1, rest.find_first_of(".[]", 2) - 1));
+    rest.remove_prefix(1 + name.size());
+    return name;
+  }
+  if (!rest.starts_with("['")) return std::nullopt;
+  std::string name;
+  for (rest.remove_prefix(2); rest.size() > 2 && rest[0] != '\''; rest.remove_prefix(1)) {
+    const bool is_escape = rest[0] == '\\';
+    if (is_escape) rest.remove_prefix(1);
+    if (is_escape && kLetters.find(rest[0]) == kLetters.npos) return std::nullopt;
+    name += is_escape ? kEscaped[kLetters.find(rest[0])] : rest[0];
+  }
+  if (!rest.starts_with("']")) return std::nullopt;
+  rest.remove_prefix(2);
+  return name;
+}
+
+// Returns a rule's fieldPath as errors show it, or nothing unless `schema` has that field.
+std::optional<Path> resolve_field_path(std::string_view text, const Value* schema) {
+  Path out;
+  while (!text.empty()) {
+    const auto name = next_path_step(text);
+    if (!name) return std::nullopt;
+    const Value& properties = JSONSchemaProps(*schema).properties().json();
+    const Value& values = JSONSchemaProps(*schema).additional_properties();
+    schema = !properties.empty() ? properties.find(*name) : values.is_null() ? nullptr : &values;
+    if (!schema) return std::nullopt;
+    out = properties.empty() ? key(out, *name) : out.empty() ? *name : out + "." + *name;
+  }
+  return out;
 }
 
 class RuleWalk {
@@ -104,16 +144,30 @@ class RuleWalk {
     bindings.documents["self"] = &at.value;
     bindings.documents["oldSelf"] = at.old;
     if (optional) bindings.optional.insert("oldSelf");
-    const auto result = program->evaluate(bindings, budget_);
+    const auto result = evaluate(*program, bindings, at.path.empty());
     if (result && result->as_bool()) return;
     LoopAllowance::charge(SIZE_MAX);  // the work on a failure is not counted
     if (!result) return report_error(evaluation_error(rule, result.error()));
-    Cause cause = cause_of(rule, at, message_of(rule, bindings));
+    Cause cause = cause_of(rule, at, message_of(rule, bindings, at.path.empty()));
     // Ratcheting (KEP-4008): an unchanged value may violate a newer rule.
-    if (!transition && (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
+    const bool is_type_meta = at.path == ".apiVersion" || at.path == ".kind";
+    if (!transition && !is_type_meta &&
+        (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
       return errors_.warn(cause.field + ": " + cause.message);
     }
     errors_.add(cause.reason, std::move(cause.field), std::move(cause.message));
+  }
+
+  // Cached programs serve every schema, so the few that need its types are compiled again.
+  Result<Value> evaluate(const Program& program, const cel::Bindings& bindings, bool is_root) {
+    if (!program.depends_on_types()) return program.evaluate(bindings, budget_);
+    charge_visit(bindings.schema->footprint());
+    const TypePtr self =
+        cel::type_of_schema(*bindings.schema, is_root || is_embedded(*bindings.schema));
+    if (!self) return program.evaluate(bindings, budget_);
+    const auto checked =
+        cel::check(program.text(), rule_variables(self, !bindings.optional.empty()));
+    return (checked ? checked->program : program).evaluate(bindings, budget_);
   }
 
   std::string evaluation_error(ValidationRule rule, const Error& error) {
@@ -135,12 +189,19 @@ class RuleWalk {
     return error.message + " evaluating rule: " + name;
   }
 
-  std::string message_of(ValidationRule rule, const cel::Bindings& bindings) {
+  std::string message_of(ValidationRule rule, cel::Bindings bindings, bool is_root) {
+    // As upstream, oldSelf is never an optional here, although it is type-checked as one.
+    bindings.optional.clear();
+    if (!bindings.documents["oldSelf"]) bindings.documents.erase("oldSelf");
     const String& expression = rule.message_expression();
     if (!expression.empty()) {
       const Result<Program>& program = compiled(expression);
-      std::string text = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
-      if (!text.empty()) return text;
+      const auto result = program ? evaluate(*program, bindings, is_root) : program.error();
+      budget_exceeded_ = !result && result.error().code == Code::too_large;
+      if (budget_exceeded_)
+        return "messageExpression evaluation failed due to running out of cost budget, no further "
+               "validation rules will be run";
+      if (std::string text = cel::as_message(result); !text.empty()) return text;
     }
     const std::string message(trim(rule.message()));
     return message.empty() ? "failed rule: " + std::string(trim(rule.rule())) : message;
@@ -152,8 +213,9 @@ class RuleWalk {
   }
 
   static Cause cause_of(ValidationRule rule, const WalkFrame& at, const std::string& detail) {
+    const Path inner = resolve_field_path(rule.field_path(), &at.schema).value_or("");
     Cause out{std::string(rule.reason().json().as_string_or("FieldValueInvalid")), "",
-              field_path(at.path + rule.field_path())};
+              field_path(inner.empty() ? at.path : at.path + "." + inner)};
     const std::string value =
         at.value.is_object() || at.value.is_array() ? "" : ": " + to_json(at.value);
     out.message = "Invalid value" + value + ": " + detail;
@@ -254,19 +316,29 @@ class RuleChecker {
 
   void check_schema_rules(const Path& path, const Value& schema, const WalkFrame& frame) {
     const TypePtr self = cel::type_of_schema(schema, frame.root);
-    if (!self) return;  // rules on untyped values cannot be checked
+    if (!self) {
+      return errors_.forbidden(child(path, "x-kubernetes-validations"),
+                               "rules need a value whose schema has a type");
+    }
     std::size_t index = 0;
     for (const ValidationRule rule : JSONSchemaProps(schema).x_kubernetes_validations()) {
       const Path here = at(child(path, "x-kubernetes-validations"), index++);
-      const bool optional = rule.optional_old_self();
-      cel::Variables variables{{"self", self}};
-      variables.emplace("oldSelf", optional ? cel::optional_type(self) : self);
+      const cel::Variables variables = rule_variables(self, rule.optional_old_self());
       const std::uint64_t cardinality =
           frame.cardinality.value_or(kMaxRequestBytes / (self->min_bytes + 1));
+      check_texts(here, rule, schema);
       check_rule(child(here, "rule"), rule, variables, cardinality);
       check_message_expression(child(here, "messageExpression"), rule, variables);
       check_old_self(here, rule, frame);
     }
+  }
+
+  void check_texts(const Path& path, ValidationRule rule, const Value& schema) {
+    const String &message = rule.message(), &field = rule.field_path();
+    if (!message.empty() && trim(message).empty())
+      errors_.invalid(child(path, "message"), message, "must be non-empty if specified");
+    if (field.find('\n') != std::string::npos || !resolve_field_path(field, &schema))
+      errors_.invalid(child(path, "fieldPath"), field, "must be a valid path");
   }
 
   void check_rule(const Path& path, ValidationRule rule, const cel::Variables& variables,
@@ -306,7 +378,7 @@ class RuleChecker {
 
   void check_old_self(const Path& path, ValidationRule rule, const WalkFrame& frame) {
     const String& text = rule.rule();
-    const auto program = cel::Program::compile(text, {"self", "oldSelf"});
+    const auto& program = compiled(text);
     if (!program) return;
     if (program->uses("oldSelf")) {
       if (frame.uncorrelatable_path.empty()) return;

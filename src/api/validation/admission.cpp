@@ -1,12 +1,10 @@
 // Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
-#include "formats/openapi.hpp"
-#include "skiff/api/cel.hpp"
-#include "skiff/api/cel_types.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "validation/admission_expressions.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -73,48 +71,16 @@ void check_rule(FieldErrors& errors, const Path& path, Rule rule) {
     check_unique(errors, child(path, "resourceNames"), rule.resource_names());
 }
 
-using ResultKind = cel::Type::Kind;
-
-// Object types are unknown until request time, so only definite type mismatches are rejected.
-void check_result_type(FieldErrors& errors, const Path& path, const std::string& expression,
-                       const std::set<std::string>& variables, ResultKind expected) {
-  cel::Variables untyped;
-  for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
-  const auto checked = cel::check(expression, untyped);
-  const ResultKind actual = checked ? checked->type->kind : ResultKind::dyn;
-  if (actual != ResultKind::dyn && actual != ResultKind::null && actual != expected)
-    errors.invalid(path, expression,
-                   "must evaluate to " + cel::plain_type(expected)->text() + " but got " +
-                       checked->type->text());
-}
-
-void check_expression(FieldErrors& errors, const Path& path, const std::string& expression,
-                      const std::set<std::string>& variables,
-                      ResultKind expected = ResultKind::dyn) {
-  if (expression.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
-  if (const auto program = cel::Program::compile(expression, variables); !program)
-    errors.invalid(path, expression, "compilation failed: " + program.error().message);
-  if (expected != ResultKind::dyn) check_result_type(errors, path, expression, variables, expected);
-}
-
 void check_match_conditions(FieldErrors& errors, const Path& path,
-                            ListView<admissionregistrationv1::MatchCondition> conditions,
-                            const std::set<std::string>& variables) {
+                            ListView<admissionregistrationv1::MatchCondition> conditions) {
   constexpr std::size_t kMaxMatchConditions = 64;
   std::set<std::string_view> names;
   for (const auto& [here, condition] : elements(path, conditions)) {
     if (condition.name().empty()) errors.required(child(here, "name"));
     if (!names.insert(condition.name()).second)
       errors.duplicate(child(here, "name"), condition.name());
-    check_expression(errors, child(here, "expression"), condition.expression(), variables,
-                     ResultKind::boolean);
   }
   check_max_items(errors, path, conditions, kMaxMatchConditions);
-}
-
-const std::set<std::string>& request_variables() {
-  static const std::set<std::string> names = {"object", "oldObject", "request", "authorizer"};
-  return names;
 }
 
 template <class Configuration>
@@ -135,59 +101,17 @@ void check_webhooks(const Subject& s) {
     check_unique(s.errors, versions_path, versions);
     for (const auto& [path, version] : elements(versions_path, versions))
       check_text(s.errors, path, version, dns1035_label_errors);
-    check_match_conditions(s.errors, child(here, "matchConditions"), webhook.match_conditions(),
-                           request_variables());
+    check_match_conditions(s.errors, child(here, "matchConditions"), webhook.match_conditions());
   }
+  check_webhook_expressions(s);
 }
 
-// Checks the expressions of one policy, each against the variables that were declared before it.
-class PolicyExpressions {
- public:
-  PolicyExpressions(FieldErrors& errors, std::set<std::string> names)
-      : errors_(errors), names_(std::move(names)) {
-    declared_->kind = ResultKind::object;
-    declared_->name = "kubernetes.variables";
-    for (const std::string& name : names_) types_.emplace(name, cel::plain_type(ResultKind::dyn));
-    types_.insert_or_assign("variables", declared_);
-  }
-
-  void check(const Path& path, const std::string& text,
-             ResultKind expected = ResultKind::dyn) const {
-    check_expression(errors_, path, text, names_, expected);
-    const auto checked = cel::check(text, types_);
-    if (!checked && checked.error().reason == cel::kUndefinedField)
-      errors_.invalid(path, text, "compilation failed: " + checked.error().message);
-  }
-
-  void declare(const Path& path, admissionregistrationv1::Variable variable) {
-    const auto& name = variable.name();
-    if (!name.empty() && !matches_regex("^[_a-zA-Z][_a-zA-Z0-9]*$", name))
-      errors_.invalid(child(path, "name"), name, "must be a valid CEL identifier");
-    check(child(path, "expression"), variable.expression());
-    declared_->fields.emplace(name, cel::plain_type(ResultKind::dyn));
-  }
-
- private:
-  FieldErrors& errors_;
-  std::set<std::string> names_;
-  std::shared_ptr<cel::Type> declared_ = std::make_shared<cel::Type>();
-  cel::Variables types_;
-};
-
-// Checks the fields that both kinds of policy have. `names` are the kind's own CEL variables.
-PolicyExpressions check_policy(const Subject& s, std::set<std::string> names) {
+// Checks the fields that both kinds of policy have.
+void check_policy(const Subject& s) {
   const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(s.doc).spec();
-  names.insert(request_variables().begin(), request_variables().end());
-  names.insert("namespaceObject");
-  if (spec.has_param_kind()) names.insert("params");
   if (spec.has_match_constraints() && spec.match_constraints().resource_rules().empty())
     s.errors.required("spec.matchConstraints.resourceRules");
-  check_match_conditions(s.errors, "spec.matchConditions", spec.match_conditions(), names);
-  names.insert("variables");
-  PolicyExpressions expressions(s.errors, std::move(names));
-  for (std::size_t i = 0; i < spec.variables().size(); ++i)
-    expressions.declare(at("spec.variables", i), spec.variables()[i]);
-  return expressions;
+  check_match_conditions(s.errors, "spec.matchConditions", spec.match_conditions());
 }
 
 void check_validating_policy(const Subject& s) {
@@ -198,12 +122,10 @@ void check_validating_policy(const Subject& s) {
   if (validations.empty() && annotations.empty())
     s.errors.required("spec.validations",
                       "validations or auditAnnotations must contain at least one item");
-  const PolicyExpressions expressions = check_policy(s, {});
+  check_policy(s);
+  check_validating_expressions(s);
   for (std::size_t i = 0; i < validations.size(); ++i) {
     const Path here = at("spec.validations", i);
-    expressions.check(child(here, "expression"), validations[i].expression(), ResultKind::boolean);
-    if (const auto& text = validations[i].message_expression(); !text.empty())
-      expressions.check(child(here, "messageExpression"), text, ResultKind::string);
     const auto& message = validations[i].message();
     const std::string_view line = trim(message);
     if (line.empty() != message.empty() || line.find_first_of("\r\n") != std::string_view::npos)
@@ -219,7 +141,6 @@ void check_validating_policy(const Subject& s) {
                label_key_errors(policy.metadata().name() + "/" + annotations[i].key()));
     const auto& text = annotations[i].value_expression();
     check_max_bytes(s.errors, child(here, "valueExpression"), trim(text), kMaxValueExpression);
-    expressions.check(child(here, "valueExpression"), text, ResultKind::string);
   }
 }
 
@@ -234,16 +155,12 @@ void check_mutated_operations(FieldErrors& errors, const Path& path,
 
 void check_mutating_policy(const Subject& s) {
   const auto spec = admissionregistrationv1::MutatingAdmissionPolicy(s.doc).spec();
-  const PolicyExpressions expressions = check_policy(s, {"Object", "JSONPatch"});
+  check_policy(s);
+  check_mutating_expressions(s);
   check_mutated_operations(s.errors, "spec.matchConstraints", spec.match_constraints());
   for (const auto& [here, mutation] : elements("spec.mutations", spec.mutations())) {
     const bool is_json_patch =
         mutation.patch_type() == admissionregistrationv1::MutationPatchType::kJSONPatch;
-    if (is_json_patch)
-      expressions.check(child(here, "jsonPatch.expression"), mutation.json_patch().expression());
-    else
-      expressions.check(child(here, "applyConfiguration.expression"),
-                        mutation.apply_configuration().expression());
     forbid_fields(s.errors, here, "may not be set with this patchType",
                   {{"applyConfiguration", is_json_patch && mutation.has_apply_configuration()},
                    {"jsonPatch", !is_json_patch && mutation.has_json_patch()}});

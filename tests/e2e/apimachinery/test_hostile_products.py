@@ -328,6 +328,14 @@ def test_a_complex_selector_is_refused(load, expression):
     assert re.search("too complex|recursion depth", status["message"])
 
 
+def test_the_patterns_of_a_selector_leave_the_loop(load):
+    with mostly_on_other_threads(load):
+        for i in range(5):
+            selectors = [{"cel": {"expression": r"device.driver.matches(r'\pL{1,%d}')" % (100 + i)}}]
+            request = {"name": "r", "exactly": {"deviceClassName": "any", "selectors": selectors}}
+            load.dry_run("resourceclaims", "a", 201, spec={"devices": {"requests": [request]}})
+
+
 LOOP = "lists.range(100000).all(i, %s)"
 EXPRESSIONS = {
     "comparison": LOOP % "object.data.text != ''",
@@ -339,7 +347,7 @@ EXPRESSIONS = {
     "contains": "object.data.text.contains(object.data.text.substring(400000) + 'b')",
     "matches": "object.data.text.matches('a{1000}a{1000}b')",
     "findAll": "object.data.text.findAll('a*b|a').size() > 0",
-    "transformMap": "cel.bind(m, lists.range(50000).transformMap(i, v, v), m == m)",
+    "transformMap": "[lists.range(50000).transformMap(i, v, v)].all(m, m == m)",
     "cheap": LOOP % "object.metadata.annotations.exists(k, true)" + " && false",  # stops at the first key
 }
 

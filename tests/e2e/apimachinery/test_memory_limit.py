@@ -199,9 +199,10 @@ def fill(api):
 
 def create_greedy_policies(api):
     large = "lists.range(2500).map(i, object.data.k)"
+    as_string = f"optional.ofNonZeroValue('').or(dyn(optional.of({large}))).value()"  # only its static type
     patch = {"expression": "[JSONPatch{op: 'test', path: '/data/k', value: %s}]" % large}
     for kind, spec in {
-        "validating": {"auditAnnotations": [{"key": "a", "valueExpression": f"dyn({large})"}]},
+        "validating": {"auditAnnotations": [{"key": "a", "valueExpression": as_string}]},
         "mutating": {"reinvocationPolicy": "Never", "mutations": [{"patchType": "JSONPatch", "jsonPatch": patch}]},
     }.items():
         api.create(*bound_policy(kind, admission_rule("configmaps"), {"policy": kind}, failurePolicy="Ignore", **spec))

@@ -41,7 +41,7 @@ FIELDS = {
     "ipaddresses": "spec: {parentRef: {resource: things, name: a}}",
     "jobs": "spec: {podFailurePolicy: {rules: []}, %s}" % (TEMPLATE % "Never"),
     "limitranges": "spec: {limits: []}",
-    "mutatingadmissionpolicies": "spec: {%s, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[]'}}]}"
+    "mutatingadmissionpolicies": "spec: {%s, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[].map(x, JSONPatch{})'}}]}"
     % MATCH,
     "mutatingadmissionpolicybindings": "spec: {policyName: sample}",
     "mutatingwebhookconfigurations": WEBHOOKS,

@@ -57,7 +57,7 @@ TEST_CASE("a JSON patch cannot move a large value thousands of times") {
 TEST_CASE("CEL values of exponential size exceed the cost limit") {
   std::string list = "[1]";
   for (int i = 0; i < 20; ++i) list += ".map(x,[x,x])";
-  for (const std::string& text : {list, list + " == " + list, "{1: 2}[" + list + "]"}) {
+  for (const std::string& text : {list, list + " == " + list, list + " in {1: 2}"}) {
     std::uint64_t budget = cel::kExpressionBudget;
     const auto result = cel::Program::compile(text, {}).value().evaluate({}, budget);
     CHECK(result.error().code == Code::too_large);

@@ -2,6 +2,7 @@
 
 #include "skiff/api/views/config.hpp"
 #include "access/state.hpp"
+#include "skiff/api/cel_types.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 
@@ -15,6 +16,15 @@ using Mode = Authorizer::Mode;
 
 constexpr std::size_t kMaxIssuers = 64;
 constexpr std::string_view kConfigGroup = "apiserver.config.k8s.io/";
+
+Result<api::cel::Program> compile_condition(std::string_view text) {
+  auto checked = api::cel::check(text, {{"request", api::cel::access_review_type()}});
+  if (!checked) return annotate(checked.error(), "matchConditions");
+  const auto is_bool =
+      api::cel::expect_result(*checked, *api::cel::plain_type(api::cel::Type::Kind::boolean));
+  if (!is_bool) return annotate(is_bool.error(), "matchConditions");
+  return std::move(checked->program);
+}
 
 Result<Value> read_document(const std::string& path, const char* kind) {
   SKIFF_TRY(const std::string text, files::read(path));
@@ -70,9 +80,8 @@ Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration a
   }
   out.deny_on_error = policy == Policy::kDeny;
   for (const auto condition : w.match_conditions()) {
-    auto program = api::cel::Program::compile(condition.expression(), {"request"});
-    if (!program) return bad_request("matchConditions: " + program.error().message);
-    out.conditions.push_back(std::move(*program));
+    SKIFF_TRY(api::cel::Program program, compile_condition(condition.expression()));
+    out.conditions.push_back(std::move(program));
   }
   return out;
 }

@@ -49,8 +49,8 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   out->client_config = hook.client_config().json();
   out->review_version = review_version(hook.admission_review_versions().json());
   for (const auto c : hook.match_conditions()) {
-    auto program = api::cel::Program::compile(c.expression(),
-                                              {"object", "oldObject", "request", "authorizer"});
+    auto program = api::cel::Program::compile(
+        c.expression(), {"object", "oldObject", "request", "namespaceObject", "authorizer"});
     if (program) out->conditions.push_back(std::move(*program));  // validation rejects invalid ones
   }
   return out;

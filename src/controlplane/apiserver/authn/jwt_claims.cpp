@@ -1,6 +1,7 @@
 // Maps JWT claims to a user, by the rules of an AuthenticationConfiguration.
 #include "authn/jwt_issuer.hpp"
 
+#include "skiff/api/cel_types.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/views/config.hpp"
 
@@ -14,10 +15,22 @@ Error invalid_config(const std::string& field, const std::string& reason) {
   return {Code::bad_request, field + ": " + reason};
 }
 
-Result<Program> compile(std::string_view text, const std::string& field, const char* variable) {
-  auto program = Program::compile(text, {variable});
-  if (!program) return invalid_config(field, program.error().message);
-  return program;
+enum class Purpose : std::uint8_t { mapping, rule };
+
+// `variable` is "claims" or "user".
+Result<Program> compile(std::string_view text, const std::string& field, std::string_view variable,
+                        Purpose purpose = Purpose::mapping) {
+  using api::cel::plain_type;
+  using Kind = api::cel::Type::Kind;
+  const auto type =
+      variable == "user"
+          ? api::cel::user_type()
+          : api::cel::container_type(Kind::map, {plain_type(Kind::string), plain_type(Kind::dyn)});
+  auto checked = api::cel::check(text, {{std::string(variable), type}});
+  if (!checked) return invalid_config(field, checked.error().message);
+  const auto is_bool = api::cel::expect_result(*checked, *plain_type(Kind::boolean));
+  if (purpose == Purpose::rule && !is_bool) return invalid_config(field, is_bool.error().message);
+  return std::move(checked->program);
 }
 
 Result<Value> evaluate(const Program& program, const char* variable, const Value& document) {
@@ -94,7 +107,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
       return invalid_config(path, "exactly one of claim and expression is required");
     }
     if (!rule.text.empty()) {
-      SKIFF_TRY(rule.expression, compile(rule.text, path + ".expression", variable));
+      SKIFF_TRY(rule.expression, compile(rule.text, path + ".expression", variable, Purpose::rule));
     }
     out.push_back(std::move(rule));
   }

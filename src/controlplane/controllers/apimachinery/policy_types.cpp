@@ -9,6 +9,7 @@
 namespace skiff::controllers {
 namespace {
 
+using api::cel::object_type;
 using api::cel::Type;
 using api::cel::TypePtr;
 using api::cel::Variables;
@@ -17,47 +18,6 @@ constexpr std::size_t kMaxTypes = 10;
 // Warnings are advice, so a huge policy is checked only in part.
 constexpr std::size_t kMaxTypeLookups = 2000;
 constexpr std::size_t kMaxCheckedBytes = 256 * 1024;  // of expressions, times their types
-
-TypePtr object_type(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
-  auto out = std::make_shared<Type>();
-  out->kind = Type::Kind::object;
-  out->name = name;
-  out->fields = std::move(fields);
-  return out;
-}
-
-TypePtr container_type(Type::Kind kind, std::vector<TypePtr> inner) {
-  auto out = std::make_shared<Type>();
-  out->kind = kind;
-  out->inner = std::move(inner);
-  return out;
-}
-
-TypePtr request_type() {
-  const TypePtr text = plain_type(Type::Kind::string);
-  const TypePtr texts = container_type(Type::Kind::list, {text});
-  const TypePtr kind = object_type("kubernetes.GroupVersionKind",
-                                   {{"group", text}, {"version", text}, {"kind", text}});
-  const TypePtr resource = object_type("kubernetes.GroupVersionResource",
-                                       {{"group", text}, {"version", text}, {"resource", text}});
-  const TypePtr user = object_type("kubernetes.UserInfo",
-                                   {{"username", text},
-                                    {"uid", text},
-                                    {"groups", texts},
-                                    {"extra", container_type(Type::Kind::map, {text, texts})}});
-  return object_type("kubernetes.AdmissionRequest", {{"kind", kind},
-                                                     {"resource", resource},
-                                                     {"subResource", text},
-                                                     {"requestKind", kind},
-                                                     {"requestResource", resource},
-                                                     {"requestSubResource", text},
-                                                     {"name", text},
-                                                     {"namespace", text},
-                                                     {"operation", text},
-                                                     {"userInfo", user},
-                                                     {"dryRun", plain_type(Type::Kind::boolean)},
-                                                     {"options", plain_type(Type::Kind::dyn)}});
-}
 
 std::vector<std::string> sorted(ListView<std::string> list) {
   std::vector<std::string> out = api::to_vector(list);
@@ -106,13 +66,8 @@ std::vector<NamedType> types_of(ValidatingAdmissionPolicy policy, const FindType
 // Returns the CEL variables of a policy that matches `type`.
 Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, const FindType& find,
                         Budget& bytes) {
-  static const TypePtr request = request_type();
-  static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);
-  Variables out{{"object", type},
-                {"oldObject", type},
-                {"request", request},
-                {"namespaceObject", ns},
-                {"authorizer", object_type("kubernetes.authorization.Authorizer", {})}};
+  Variables out = api::cel::admission_variables();
+  for (const char* name : {"object", "oldObject"}) out[name] = type;
   const auto param_kind = policy.spec().param_kind();
   if (param_kind.is_set()) {
     const auto version = api::GroupVersion::parse(param_kind.api_version());
@@ -129,7 +84,8 @@ Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, c
     const auto& text = variable.expression();
     if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
     const auto checked = api::cel::check(text, out);
-    fields.insert_or_assign(variable.name(), checked ? checked->type : plain_type(Type::Kind::dyn));
+    fields.insert_or_assign(variable.name(), checked ? api::cel::type_of_variable(checked->type)
+                                                     : plain_type(Type::Kind::dyn));
     out.insert_or_assign("variables", object_type("kubernetes.variables", fields));
   }
   return out;

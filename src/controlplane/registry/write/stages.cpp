@@ -150,8 +150,10 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
     SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
   }
   plan->work_bytes = size_of_work(*core, *write);
-  // A CRD's schema can make a small object expensive.
-  const bool uses_schema = target.resource->custom && write->type != Write::Type::remove;
+  // A CRD's schema can make a small object expensive, and so can the patterns in device selectors.
+  const bool uses_schema =
+      (target.resource->custom || target.resource->group == "resource.k8s.io") &&
+      write->type != Write::Type::remove;
   Stage stage = Stage::requested;
   const auto advance = [&] { return advance_plan(*core, *write, *context, *plan, stage); };
   for (;;) {

@@ -2,7 +2,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "formats/openapi.hpp"
-#include "skiff/api/cel.hpp"
+#include "skiff/api/cel_types.hpp"
 #include "skiff/api/device_selector.hpp"
 
 namespace skiff::api::cel::cel_test {
@@ -57,7 +57,7 @@ TEST_CASE("CEL expressions evaluate to the expected values") {
       {"'''a'b''' + r'\\n' + '\\u00e9\\x41'", "\"a'b\\\\néA\""},
       {"b'\\x41' == bytes('A')", "true"},
       {"{'a': 1, 'b': [true, null]}", "{\"a\":1,\"b\":[true,null]}"},
-      {"{'a': 1, 'a': 2}", "error: Failed with repeated key: \"a\""},
+      {"{'a': 1, 'a': 2}", "{\"a\":2}"},
       // Lists
       {"[1, [2, [3, [4]]]].flatten(2)", "[1,2,3,[4]]"},
       {"[[1], [2, 3]].flatten()", "[1,2,3]"},
@@ -79,7 +79,8 @@ TEST_CASE("CEL expressions evaluate to the expected values") {
        "true"},
       // Fields
       {"object.spec.replicas", "3"},
-      {"object.spec.my__dash__field + object.spec.__in__", "3"},
+      {"object.spec['my-field'] + object.spec['in']", "3"},
+      {"has(object.spec.my__dash__field)", "false"},  // only a schema's fields are escaped
       {"object.metadata.labels['app.kubernetes.io/name']", "\"web\""},
       {"object.metadata.labels.`app.kubernetes.io/name`", "\"web\""},
       {"object.spec.missing", "error: no such key: missing"},
@@ -124,9 +125,18 @@ TEST_CASE("CEL expressions evaluate to the expected values") {
       {"timestamp('2026-07-03T04:05:06Z').getHours('Europe/Berlin')", "6"},
       {"timestamp('2026-02-03T04:05:06Z') + duration('1s')", "\"2026-02-03T04:05:07Z\""},
       {"duration('90s').getMinutes()", "1"},
-      // Kubernetes' libraries
+  };
+  for (const Case& c : cases) {
+    INFO(c.text);
+    CHECK(run(c.text) == c.result);
+  }
+}
+
+TEST_CASE("Kubernetes' CEL libraries give the expected values") {
+  const Case cases[] = {
       {"quantity(object.spec.memory).isLessThan(quantity('2Gi'))", "true"},
-      {"quantity('1500m').add(quantity('500m')).asInteger()", "2"},
+      {"quantity('1.5k').add(quantity('500')).asInteger()", "2000"},
+      {"quantity('2000m').isInteger()", "false"},
       {"isQuantity('x')", "false"},
       {"url('https://example.com:8443/a?b=c').getPort()", "\"8443\""},
       {"url('https://example.com/a?b=c&b=d').getQuery()['b'].size()", "2"},
@@ -145,6 +155,8 @@ TEST_CASE("CEL expressions evaluate to the expected values") {
       {"format.dns1123Label().validate('My_name').hasValue()", "true"},
       {"math.greatest(1, 5, 3) + math.least([4, 2])", "7"},
       {"authorizer.group('apps').resource('deployments').check('create').allowed()", "true"},
+      {"authorizer.path(' ').check('get').allowed()", "error: path must not be empty"},
+      {"authorizer.serviceAccount('a:b', 'c')", "error: Invalid service account namespace"},
       {"authorizer.group('apps').resource('pods').check('create').allowed()", "false"},
   };
   for (const Case& c : cases) {
@@ -213,10 +225,53 @@ TEST_CASE("CEL charges the work on large operands, but not twice") {
     REQUIRE(Program::compile(text, {})->evaluate({}, budget).has_value());
     return kExpressionBudget - budget;
   };
-  CHECK(cost("lists.range(1000).all(x, true)") < 2100);
+  CHECK(cost("lists.range(1000).all(x, true)") == 4012);
   CHECK(cost("lists.range(1000).all(x, '" + std::string(12'800, 'a') + "' != '')") > 100'000);
   CHECK(run("'abab'.findAll('^ab')") == R"(["ab"])");
   CHECK(run("'ab'.findAll('x*')") == R"(["","",""])");
+}
+
+TEST_CASE("each variable of a policy has a cost limit of its own") {
+  const std::string check = "authorizer.path('/').check('get').allowed()";
+  const Program twice = Program::compile(check + " && " + check, {"authorizer"}).value();
+  const Variable variables[] = {{"a", twice}, {"b", twice}};
+  const Program both = Program::compile("variables.a && variables.b", {"variables"}).value();
+  const auto run_within = [&](std::uint64_t& budget) {
+    const Bindings bindings{.variables = variables, .authorizer = [](auto&) { return true; }};
+    return both.evaluate(bindings, budget);
+  };
+  std::uint64_t enough = 2'000'000, scarce = 1'200'000;
+  CHECK(run_within(enough).value() == Value(true));
+  CHECK(enough < 600'000);
+  CHECK(run_within(scarce).error().code == Code::too_large);
+  CHECK(scarce == 0);
+}
+
+TEST_CASE("stored expressions may use what 0.1.0 accepted beyond upstream") {
+  for (const char* text :
+       {"math.abs(-1) == 1", "cel.bind(x, 1, x) == 1", "'ab'.reverse() == 'ba'", "{'a': true}.`a`",
+        "[1].existsOne(x, true)", "quantity('1').sign() == 1", "size('a',) == 1", "0X1 == 1",
+        "[1].all(if, if == 1)", "[1, 'a'].size() == 2", "1 + 'a' == 1 || true", "{'in': true}.in",
+        "'a'.matches('(') || true", "duration('x') > duration('1s') || true", "has({'a': 1}.?a)",
+        "jsonpatch.escapeKey('/') == '~1'", "'%d'.format([1, 2]) == '1'"}) {
+    INFO(text);
+    CHECK(run(text) == "true");
+    CHECK_FALSE(cel::check(text, {}).has_value());
+  }
+}
+
+TEST_CASE("CEL nests 250 levels deep") {
+  std::string choices, lists = "1";
+  for (int i = 0; i < 240; ++i) {
+    choices += "false ? 0 : ";
+    lists = "[" + lists + "]";
+  }
+  CHECK(run(choices + "7") == "7");
+  CHECK(cel::check(lists, {}).has_value());
+  CHECK(run(lists) == lists);
+  std::string doubling = "[1]";
+  for (int i = 0; i < 60; ++i) doubling += ".map(x, {x: x})";
+  CHECK(cel::check(doubling, {}).error().message.find("too complex") != std::string::npos);
 }
 
 TEST_CASE("CEL does not charge ordinary patterns for work that they cannot cause") {

@@ -1,6 +1,7 @@
 // Tests that CEL type checking and cost estimation match upstream's checker.
 #include <catch2/catch_test_macros.hpp>
 
+#include "crd/rules.hpp"
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/crd.hpp"
 
@@ -28,7 +29,8 @@ properties:
 // "bool 5": the type of the result and the highest cost; or the error.
 std::string outcome(std::string_view text) {
   const TypePtr self = type_of_schema(parse_yaml(kSchema).value(), false);
-  const auto checked = cel::check(text, {{"self", self}, {"oldSelf", optional_type(self)}});
+  const auto checked = cel::check(text, {{"self", self}, {"oldSelf", optional_type(self)}},
+                                  Extension::device_selector);
   if (!checked) return checked.error().message;
   return checked->type->text() + " " + std::to_string(checked->max_cost);
 }
@@ -159,15 +161,16 @@ TEST_CASE("CEL type errors include their position") {
        "found no matching overload for 'startsWith' applied to 'int.(string)'"},
       {"self.count.x", "type 'int' does not support field selection"},
       {"self.count.all(c, true)", "expression of type 'int' cannot be range of a comprehension"},
-      {"self.few.all(f, f)", "found no matching overload for '_&&_' applied to '(bool, string)'"},
-      {"self.open && 1", "found no matching overload for '_&&_' applied to '(bool, int)'"},
+      {"self.few.all(f, f)", "expected type 'bool' but found 'string'"},
+      {"self.open && 1", "expected type 'bool' but found 'int'"},
       {"!self.count", "found no matching overload for '!_' applied to '(int)'"},
       {"self.open ? 1 : 'a'", "found no matching overload for '_?_:_'"},
       {"[1, 'a']", "expected type 'int' but found 'string'"},
       {"self.few['a']",
        "found no matching overload for '_[_]' applied to '(list(string), string)'"},
       {"1 in self.few", "found no matching overload for '@in' applied to '(int, list(string))'"},
-      {"self.name == null", "found no matching overload for '_==_' applied to '(string, null)'"},
+      {"self.name == null",
+       "found no matching overload for '_==_' applied to '(string, null_type)'"},
   };
   for (const Case& c : cases) {
     INFO(c.text);
@@ -209,6 +212,10 @@ TEST_CASE("CRD rules are type-checked against the schema") {
       {"self.b == 1", "undefined field 'b'"},
       {"self.a == 'x'", "found no matching overload"},
       {"self.metadata.name == self.kind", ""},
+      {"self.metadata == self", "found no matching overload"},
+      {"self.kind.matches('(')", "invalid matches argument"},
+      {"self.kind.find('(') == ''", "invalid find argument"},
+      {"duration('1d') > duration('1h')", "invalid duration argument"},
   };
   for (const Row& row : rows) {
     const std::string reported = error_messages(
@@ -221,6 +228,56 @@ TEST_CASE("CRD rules are type-checked against the schema") {
     } else {
       CHECK(reported.find(row.error_message) != std::string::npos);
     }
+  }
+}
+
+TEST_CASE("a rule's fieldPath must name a field, where its failure is then reported") {
+  const auto schema_with = [](const std::string& path) {
+    Value out = parse_yaml(R"({type: object, properties: {
+      a: {type: object, properties: {b.c: {type: string}, "it's": {type: string}}},
+      m: {type: object, additionalProperties: {type: string}},
+      l: {type: array, items: {type: string}}}})")
+                    .value();
+    const Value rule = Value::object({{"rule", "false"}, {"fieldPath", path}});
+    out.set("x-kubernetes-validations", Value::array({rule}));
+    return out;
+  };
+  const Case cases[] = {{".a", "a"},
+                        {".a['b.c']", "a.b.c"},
+                        {"['a']['it\\'s']", "a.it's"},
+                        {".m.any", "m[any]"},
+                        {".m['x']", "m[x]"},
+                        {"a", ""},
+                        {".x", ""},
+                        {".a.", ""},
+                        {" ", ""},
+                        {".l[0]", ""},
+                        {".a['b.c'", ""},
+                        {".m['\\q']", ""},
+                        {".m.x.y", ""},
+                        {".m.a\nb", ""}};
+  for (const Case& c : cases) {
+    INFO(c.text);
+    const Value schema = schema_with(c.text);
+    FieldErrors refused, failed;
+    validate_custom_schema("schema", schema, refused);
+    CHECK(refused.empty() == (*c.result != '\0'));
+    std::uint64_t budget = custom::kObjectBudget;
+    custom::validate_rules(schema, Value::object(), nullptr, failed, budget);
+    if (refused.empty()) CHECK(failed.causes()[0].field == c.result);
+  }
+}
+
+TEST_CASE("the sum of an empty list in a rule has the type of its elements") {
+  const Value schema = parse_yaml(R"x({type: array, items: {type: string, format: duration},
+    x-kubernetes-validations: [{rule: "self.sum() < duration('25h')"}]})x")
+                           .value();
+  for (const auto& [list, valid] :
+       {std::pair("[]", true), {"[1d]", true}, {"[1d, 2 hours]", false}}) {
+    FieldErrors errors;
+    std::uint64_t budget = custom::kObjectBudget;
+    custom::validate_rules(schema, parse_yaml(list).value(), nullptr, errors, budget);
+    CHECK(errors.empty() == valid);
   }
 }
 
