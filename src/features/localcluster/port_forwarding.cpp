@@ -1,8 +1,10 @@
 #include "port_forwarding.hpp"
 
+#include "cluster_network.hpp"
 #include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
+#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -38,6 +40,7 @@ struct PortForwarder::Listener {
     if (ipv6) ipv6->close();
   }
   void set_target(const PortTarget& next) {
+    if (target.kind == PortTarget::Kind::mapping) return;
     if (target != next) close_flows();
     target = next;
     if (ipv6) ipv6->set_target(next);
@@ -62,9 +65,11 @@ PortForwarder::PortForwarder(Env env, InitClient& init_client, HostPorts& host_p
       changed_(env.executor),
       tasks_(env.executor) {}
 PortForwarder::~PortForwarder() = default;
+PortForwarder::Relay::~Relay() { listener_->close(); }
 
 Task<void> PortForwarder::stop() {
   stopping_ = true;
+  proxy_relays_.clear();
   for (auto& [port, listener] : listeners_) listener->close();
   co_await tasks_.cancel_and_join();
 }
@@ -95,6 +100,8 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
     if (!sockets) return annotate(sockets.error(), "--publish " + published.to_string());
     forward(port, std::move(*sockets), target);
   }
+  settings_ = settings;
+  for (int node = 1; node <= settings.nodes; ++node) SKIFF_CHECK(open_mappings(node));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   const std::string ingress_ports = server::server_flag_value(options, "ingress-ports");
   ingress_enabled_ = !ingress_ports.empty() && !options.node.disabled("ingress");
@@ -111,6 +118,11 @@ Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
 }
 
 void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTarget& target) {
+  listeners_.emplace(port, listen(port, std::move(sockets), target));
+}
+
+PortForwarder::ListenerPtr PortForwarder::listen(ClusterPort port, HostSockets sockets,
+                                                 const PortTarget& target) {
   const auto serve = [&](UniqueFd fd, bool v6) {
     auto one = std::make_shared<Listener>(env_.executor);
     one->target = target;
@@ -127,7 +139,70 @@ void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTar
   if (sockets.ipv6) listener->ipv6 = serve(std::move(sockets.ipv6), true);
   listener->address = fmt::format("{}:{}", address_, sockets.port);
   listener->host_port = sockets.port;
-  listeners_.emplace(port, listener);
+  return listener;
+}
+
+Result<std::unique_ptr<PortForwarder::Relay>> PortForwarder::open_relay(const std::string& address,
+                                                                        ClusterPort on_host,
+                                                                        const PortTarget& target) {
+  SKIFF_TRY(HostSockets sockets, open_host_port(address, on_host));
+  return std::make_unique<Relay>(listen(on_host, std::move(sockets), target));
+}
+
+void PortForwarder::follow_ingress_proxy(const api::Value& node) {
+  const auto metadata = api::corev1::Node(node).metadata();
+  std::set<ClusterPort> ports;
+  for (const auto text : split_nonempty(metadata.annotations()[wellknown::kOpenProxyPorts], ",")) {
+    if (const auto number = parse_integer<std::uint16_t>(text)) ports.insert({*number, false});
+  }
+  // The node must not choose where the supervisor listens.
+  const std::string own = wellknown::loopback_form(cluster_network().machine(1)).to_string();
+  const std::string address = metadata.labels()[wellknown::kLoopbackAddress] == own ? own : "";
+  if (stopping_ || (ports == proxy_ports_ && address == loopback_address_)) return;
+  proxy_ports_ = std::move(ports);
+  loopback_address_ = address;
+  reconcile();
+}
+
+// Ingresses and Gateways show the node's loopback address, with the numbers that their ports have
+// on localhost, if any. Their own numbers work too if this user may listen on them.
+void PortForwarder::relay_proxy_ports() {
+  auto previous = std::exchange(proxy_relays_, {});
+  if (loopback_address_.empty()) return;
+  const auto open = [&](ClusterPort port, std::uint16_t number) {
+    const auto has_number = [&](const auto& entry) { return entry.first.second == number; };
+    if (std::ranges::any_of(proxy_relays_, has_number)) return false;
+    if (proxy_relays_.insert(previous.extract({port, number})).inserted) return true;
+    std::erase_if(previous, has_number);
+    const PortTarget target{PortTarget::Kind::ingress, "", machine_address(1), port.number};
+    auto opened = open_relay(loopback_address_, {number, false}, target);
+    if (opened) proxy_relays_[{port, number}] = std::move(*opened);
+    return static_cast<bool>(opened);
+  };
+  for (const auto& [port, listener] : listeners_) {
+    if (proxy_ports_.contains(port)) open(port, listener->host_port);
+  }
+  for (const ClusterPort port : proxy_ports_) {
+    if (open(port, port.number) || listeners_.contains(port) || port.number == UINT16_MAX) continue;
+    open(port, static_cast<std::uint16_t>(next_host_port(port.number)));
+  }
+}
+
+Result<void> PortForwarder::open_mappings(int node) {
+  for (const cmdutil::PortMapping& mapping : settings_.of_node(node).ports) {
+    const ClusterPort port{mapping.port, mapping.udp};
+    const PortTarget target{PortTarget::Kind::mapping,
+                            fmt::format("{}:{}", settings_.name_of_node(node), port.number),
+                            machine_address(node), port.number};
+    SKIFF_TRY(HostSockets sockets, mapping.host == 0
+                                       ? host_ports_.open(mapping.address, port, target.name)
+                                       : open_host_port(mapping.address, {mapping.host, port.udp}));
+    add_target(owners_[""].plan, port, target);
+    forward(port, std::move(sockets), target);
+    Listener& added = *std::prev(listeners_.upper_bound(port))->second;
+    added.address = fmt::format("{}:{}", mapping.address, added.host_port);
+  }
+  return {};
 }
 
 std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
@@ -143,7 +218,7 @@ std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) 
   return at;
 }
 
-void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
+void PortForwarder::watch(client::Client& client, const cmdutil::LocalClusterSettings& settings) {
   if (informers_.empty()) {
     tasks_.spawn("node annotation", annotate_node(&client));
     events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");
@@ -154,8 +229,8 @@ void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
     if (ingress_enabled_) add_informer(client, gateways, "", ports_of_gateway);
   }
   // One watch per node leaves out the pods of simulated nodes, which can be very many.
-  while (watched_nodes_ < nodes) {
-    const std::string selector = "spec.nodeName=" + cmdutil::node_name(++watched_nodes_);
+  while (watched_nodes_ < settings.nodes) {
+    const std::string selector = "spec.nodeName=" + settings.name_of_node(++watched_nodes_);
     add_informer(client, client::resources::kPods, selector, ports_of_pod);
   }
 }
@@ -185,7 +260,10 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
 void PortForwarder::reconcile() {
   PortPlan wanted;
   for (const auto& [uid, owner] : owners_) {
-    for (const auto& [port, target] : owner.plan) add_target(wanted, port, target);
+    for (const auto& [port, target] : owner.plan) {
+      if (target.kind != PortTarget::Kind::balancer || !proxy_ports_.contains(port))
+        add_target(wanted, port, target);
+    }
   }
   std::erase_if(listeners_, [&](const auto& entry) {
     if (!wanted.contains(entry.first)) entry.second->close();
@@ -193,7 +271,7 @@ void PortForwarder::reconcile() {
   });
   for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
-    if (listeners_.contains(port)) continue;
+    if (listeners_.contains(port) || settings_.conventions.only_mapped_ports) continue;
     if (auto sockets = host_ports_.open(address_, port, fmt::to_string(port.number))) {
       forward(port, std::move(*sockets), target);
     } else {
@@ -203,6 +281,7 @@ void PortForwarder::reconcile() {
   if (const Result<void> recorded = host_ports_.commit(); !recorded) {
     log::warn("up", "failed to record the forwarded ports", {{"error", recorded.error()}});
   }
+  relay_proxy_ports();
   write_file();
   record_events();
   changed_.notify_all();
@@ -210,7 +289,7 @@ void PortForwarder::reconcile() {
 
 void PortForwarder::record_events() {
   for (auto& [uid, owner] : owners_) {
-    if (!owner.object) continue;
+    if (!owner.object || settings_.conventions.only_mapped_ports) continue;
     auto earlier = std::exchange(owner.announced, {});
     for (const auto& [port, target] : owner.plan) {
       const std::string name = fmt::format("Port {}{}", port.number, port.udp ? "/UDP" : "/TCP");
@@ -253,6 +332,12 @@ api::Value PortForwarder::node_annotations() const {
       if (port == ClusterPort{number, false}) ports.set(name, host_port);
     }
   }
+  for (const auto& [numbers, relay] : proxy_relays_) {
+    for (const auto& [name, number] : ingress_ports_) {
+      if (numbers.first.number == number && !listeners_.contains(numbers.first))
+        ports.set(name, std::int64_t{numbers.second});
+    }
+  }
   return api::Value::object({{wellknown::kForwardedPorts, api::to_json(ports)},
                              {wellknown::kForwardedTargets, api::to_json(targets)}});
 }
@@ -263,7 +348,7 @@ void PortForwarder::annotate_again() {
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {
-  const client::Ref node = client::resources::kNodes.at("", cmdutil::node_name(1));
+  const client::Ref node = client::resources::kNodes.at("", settings_.name_of_node(1));
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   for (Backoff backoff(20ms, 2s); !stopping_;) {

@@ -12,8 +12,13 @@
 #include <set>
 #include <string>
 
+#include "datagram_egress.hpp"
 #include "egress.hpp"
+#include "host_link.hpp"
+#include "image_cache.hpp"
+#include "load_balancers.hpp"
 #include "node_config.hpp"
+#include "node_settings.hpp"
 #include "operations.hpp"
 #include "owner_ports.hpp"
 #include "port_forwarding.hpp"
@@ -37,6 +42,7 @@
 #include "skiff/program/daemon/heap_maintenance.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -59,7 +65,7 @@ IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
 }
 
 // Removes a local cluster's replaced images once no container uses them. No single kubelet can do
-// that, because all nodes use the server's imported images in place.
+// that, because all nodes use the server's imported images in place. Also trims the image cache.
 // Runs until it is cancelled. `running` has the names of the nodes that run. The pointees outlive
 // the task.
 Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
@@ -78,9 +84,14 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
     if (env.clock->now() < due) continue;
     std::vector<std::string> nodes(running->begin(), running->end());
     std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+    if (const auto settings = cluster.settings()) {
+      for (std::string& node : nodes) node = settings->name_of_node(cmdutil::node_number(node));
+    }
     const Result<commands::PruneResult> pruned =
         co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
-    due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();
+    const bool trimmed = co_await trim_image_cache(env, cluster);
+    due = trimmed && pruned && !pruned->any_in_use ? TimePoint::max()
+                                                   : env.clock->now() + backoff.next();
     if (!pruned) {
       log::warn("up", "failed to remove replaced images; retrying", {{"error", pruned.error()}});
       continue;
@@ -153,7 +164,9 @@ class Supervisor {
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
-        logins_(env_, settings_.logins),
+        sessions_(host_sessions(static_cast<uid_t>(settings_.user))),
+        logins_(env_, settings_.logins, sessions_),
+        engines_(env_, cluster_, sessions_),
         service_proxy_(env_, init_client_, static_cast<uid_t>(settings_.user)),
         tasks_(env_.executor),
         changed_(env_.executor) {}
@@ -167,15 +180,18 @@ class Supervisor {
     while (started && !exiting_) co_await changed_.wait();
     service_proxy_.close();
     co_await tasks_.cancel_and_join();
+    balancers_.reset();
     if (ports_) co_await ports_->stop();
     if (shutting_down_) ::unlink(cluster_.file("ports").c_str());
     if (registry_) co_await registry_->stop();
     if (egress_) co_await egress_->stop();
+    if (datagrams_) co_await datagrams_->stop();
   }
 
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
+    link_to_host();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, host_ports_, settings_.address,
                                              cluster_.file("ports"));
     SKIFF_CO_CHECK(open_ports());  // chooses the registry's port
@@ -184,20 +200,41 @@ class Supervisor {
     egress_->allow_host_ports(settings_.allow_host_ports);
     egress_->alias_registry(settings_.original_registry_ports);
     egress_->start();
+    datagrams_ = std::make_unique<DatagramEgress>(env_, init_client_);
+    datagrams_->start();
     SKIFF_CO_CHECK(start_forwarding());
-    SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
+    SKIFF_CO_CHECK(update_node_resolv_conf(cluster_, settings_));
     tasks_.spawn("search domains", follow_search_domains());
-    SKIFF_CO_CHECK(start_machine(1, {"--https-port", fmt::to_string(settings_.port)}));
+    SKIFF_CO_CHECK(start_servers(1));
     tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", daemon::trim_memory(&clock_));
     co_return Result<void>();
   }
 
+  void link_to_host() {
+    if (::geteuid() != 0) return;
+    auto link = HostLink::create(init_client_.pid());
+    if (link) host_link_ = std::move(*link);
+    if (link) return;
+    log::warn("up", "failed to connect the host to the cluster's network; using loopback addresses",
+              {{"error", link.error()}});
+  }
+
+  HostAccess host_access() const { return host_link_ ? HostAccess::routed : HostAccess::loopback; }
+
+  void start_load_balancers() {
+    const auto options = server::parse_server_options(settings_.server_flags);
+    if (options && options->node.disabled("servicelb")) return;
+    balancers_ = std::make_unique<LoadBalancers>(env_, *client_, init_client_, *ports_, settings_,
+                                                 host_access());
+    balancers_->start(tasks_);
+  }
+
   Result<void> open_ports() {
     const std::pair wanted(settings_.port, settings_.registry_port);
-    registry_ = std::make_unique<LocalRegistry>(env_, cluster_.file("registry"),
-                                                static_cast<uid_t>(settings_.user), logins_);
+    registry_ = std::make_unique<LocalRegistry>(
+        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user), logins_, engines_);
     SKIFF_CHECK(open_port(settings_.registry_port, choice_.fixed_registry_port,
                           [this](std::uint16_t port) -> Result<void> {
                             if (choice_.fixed_port && port == settings_.port)
@@ -223,7 +260,7 @@ class Supervisor {
   Task<void> follow_search_domains() {
     for (;;) {
       co_await clock_.sleep_for(3s);
-      const Result<void> updated = update_node_resolv_conf(cluster_);
+      const Result<void> updated = update_node_resolv_conf(cluster_, settings_);
       if (!updated)
         log::warn("up", "failed to update search domains", {{"error", updated.error()}});
     }
@@ -249,24 +286,37 @@ class Supervisor {
       SKIFF_CHECK(cgroups_->set_limits(name, node_limits(size, cgroups_->layout())));
     }
     SKIFF_TRY(const std::string config,
-              write_node_config(cluster_, settings_, number, logins_.token()));
+              write_node_config(cluster_, settings_, number, logins_.token(), host_access()));
     std::vector<std::string> fields = {fmt::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
-    fields.insert(fields.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
-                                 cluster_.file(name), "--node-name", name, "--config", config});
+    fields.insert(fields.end(), {program_, number <= settings_.servers() ? "server" : "agent",
+                                 "--data-dir", cluster_.file(name), "--node-name",
+                                 settings_.name_of_node(number), "--config", config});
     fields.insert(fields.end(), flags.begin(), flags.end());
     SKIFF_CHECK(init_client_.start_machine(fields));
     running_.insert(name);
     return {};
   }
 
+  // All at once, because none is ready without a quorum.
+  Result<void> start_servers(int first) {
+    for (int n = first; n <= settings_.servers() && !shutting_down_; ++n) {
+      if (running_.contains(cmdutil::node_name(n))) continue;
+      if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
+      SKIFF_TRY(const auto arguments, server_arguments(cluster_, settings_, n, random_));
+      SKIFF_CHECK(start_machine(n, arguments));
+    }
+    return {};
+  }
+
   // Starts the configured agents that are not running.
   Task<Result<void>> start_agents() {
+    SKIFF_CO_CHECK(start_servers(2));
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
       if (running_.contains(cmdutil::node_name(n))) continue;
-      if (std::ranges::count(settings_.stopped_nodes, cmdutil::node_name(n)) != 0) continue;
+      if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
         // Every local user can read a command line.
@@ -306,10 +356,12 @@ class Supervisor {
     co_await connect();
     if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
+    engines_.start(*client_);
     watch_nodes();
+    start_load_balancers();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
     for (;;) {
-      ports_->watch(*client_, settings_.nodes);
+      ports_->watch(*client_, settings_);
       for (const std::string& name : running_) {
         if (cmdutil::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
       }
@@ -327,6 +379,7 @@ class Supervisor {
     nodes_ = std::make_unique<client::Informer>(env_, *client_, client::resources::kNodes, options);
     nodes_->add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& node) {
       if (!node) return;
+      if (settings_.number_of_node(node->name()) == 1) ports_->follow_ingress_proxy(node->root());
       const std::string earlier = std::exchange(node_uids_[node->name()], node->uid());
       if (earlier.empty() || earlier == node->uid() || exiting_) return;
       ports_->annotate_again();
@@ -365,6 +418,7 @@ class Supervisor {
       if (const auto reloaded = cluster_.settings(); number == SIGHUP && reloaded) {
         settings_.nodes = reloaded->nodes;
         settings_.node_sizes = reloaded->node_sizes;
+        settings_.node_settings = reloaded->node_settings;
         settings_.stopped_nodes = reloaded->stopped_nodes;
         egress_->allow_host_ports(reloaded->allow_host_ports);
         settings_changed_ = true;
@@ -388,10 +442,15 @@ class Supervisor {
   BlockingPool blocking_;
   Env env_;
   InitClient init_client_;
+  std::vector<HostSession> sessions_;
+  std::unique_ptr<HostLink> host_link_;
   RegistryLogins logins_;
+  EngineImages engines_;
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> egress_;
+  std::unique_ptr<DatagramEgress> datagrams_;
   std::unique_ptr<PortForwarder> ports_;
+  std::unique_ptr<LoadBalancers> balancers_;
   std::unique_ptr<LocalRegistry> registry_;
   std::unique_ptr<client::Informer> nodes_;
   std::map<std::string, std::string> node_uids_;  // by name, also of deleted Nodes
@@ -410,8 +469,9 @@ Result<int> run_supervisor(const cmdutil::LocalCluster& cluster, const std::stri
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
+  SKIFF_TRY(const UniqueFd network_lock, claim_network(cluster, settings, clusters));
   // This forks, so it must precede the first thread.
-  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
+  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings(), network_lock.get()));
   int exit_code = 0;
   {
     asio::io_context io(1);

@@ -58,6 +58,8 @@ Result<registry::ListOptions> read_options(const http::Query& q) {
   o.continue_token = q.get("continue");
   SKIFF_TRY(const auto limit, integer_parameter(q, "limit"));
   o.limit = limit.value_or(0);
+  // Upstream's watch cache ignores the limit here. The page still ends at its size in bytes.
+  if (o.limit > 0 && o.resource_version == "0" && o.continue_token.empty()) o.limit = INT32_MAX;
   SKIFF_CHECK(integer_parameter(q, "timeoutSeconds"));
   if (q.has("sendInitialEvents")) {
     api::FieldErrors problems;
@@ -112,16 +114,32 @@ Result<bool> read_force(const http::Query& query, bool is_apply) {
   return http::is_on(query, "force");
 }
 
+// Adds the members that no operation of a JSON patch has.
+void report_unknown_members(const Value& operations, std::vector<std::string>& problems) {
+  constexpr std::size_t kMaxReports = 100;
+  for (std::size_t i = 0; i < operations.items().size(); ++i) {
+    for (const api::Member& m : operations[i].members()) {
+      if (m.name == "op" || m.name == "path" || m.name == "from" || m.name == "value") continue;
+      if (problems.size() >= kMaxReports) return;
+      problems.push_back(fmt::format(R"(unknown field "[{}].{}")", i, std::string_view(m.name)));
+    }
+  }
+}
+
 Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
   const bool is_apply = type == api::PatchType::apply;
   auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
-                         : api::parse_json(request.body, {}, &duplicates);
+                         : parse_json_body(request.body, &duplicates);
   if (!parsed) {
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }
   for (std::string& d : duplicates) {
-    d = is_apply ? "yaml: unmarshal errors:\n  " + d : "duplicate field \"" + d + "\"";
+    if (!is_apply) d = "duplicate field \"" + d + "\"";
+  }
+  if (type == api::PatchType::json) {
+    report_unknown_members(*parsed, duplicates);
+    for (std::string& d : duplicates) d.insert(0, "json patch ");
   }
   return parsed;
 }
@@ -179,6 +197,8 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
+  if (!c->info.name.empty() && http::is_on(c->request.query, "export"))
+    co_return bad_request("the parameter export is no longer supported");
   const store::Revision past =
       c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
   if (past > 0) SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &options));

@@ -122,46 +122,22 @@ void complete_pod_resources(api::Editor<Pod> pod) {
   }
 }
 
-// Copies the ServiceAccount token volume and its mounts from `old`.
-void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
-  std::string name;
-  for (const auto v : old.volumes()) {
-    if (!v.name().starts_with(kTokenVolumePrefix)) continue;
-    const auto existing = spec.view().volumes().json().items();
-    if (std::find(existing.begin(), existing.end(), v.json()) != existing.end()) return;
-    name = v.name();
-    spec.volumes().add(v);
+// A client that does not know observedGeneration must not reset it. Conditions of the same type are
+// paired in order.
+void keep_observed_generations(api::Editor<corev1::PodStatus> status, corev1::PodStatus old) {
+  if (status.view().observed_generation() == 0 && old.observed_generation() != 0)
+    status.set_observed_generation(old.observed_generation());
+  const auto is_unset = [](corev1::PodCondition c) { return c.observed_generation() == 0; };
+  if (std::ranges::none_of(status.view().conditions(), is_unset)) return;
+  std::multimap<std::string_view, std::int64_t> before;
+  for (const auto c : old.conditions()) before.emplace(c.type(), c.observed_generation());
+  for (const auto condition : status.conditions().items()) {
+    const auto [first, last] = before.equal_range(condition.view().type());
+    if (first == last) continue;
+    if (is_unset(condition.view()) && first->second != 0)
+      condition.set_observed_generation(first->second);
+    before.erase(first);
   }
-  if (name.empty()) return;
-  for (const auto& [containers, before] :
-       {std::pair(spec.init_containers().items(), old.init_containers()),
-        std::pair(spec.containers().items(), old.containers())}) {
-    for (std::size_t i = 0; i < containers.size(); ++i) {
-      for (const auto mount : before[i].volume_mounts()) {
-        if (mount.name() != name || mounts_token(containers[i].view())) continue;
-        containers[i].volume_mounts().add(mount);
-      }
-    }
-  }
-}
-
-// Copies what admission added at creation into an update that lacks it, so that a Pod can be
-// replaced from its original manifest.
-void keep_admission_fields(Value& pod, const Value& old) {
-  const auto spec = api::edit<corev1::Pod>(pod).spec();
-  const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
-  if (now.service_account_name().empty() && !before.service_account_name().empty())
-    spec.set_service_account_name(before.service_account_name());
-  if (now.service_account().empty() && !before.service_account().empty())
-    spec.set_service_account(before.service_account());
-  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
-  if (now.priority_class_name().empty() && !before.priority_class_name().empty())
-    spec.set_priority_class_name(before.priority_class_name());
-  if (!now.has_preemption_policy() && before.has_preemption_policy())
-    spec.set_preemption_policy(before.preemption_policy());
-  if (!now.image_pull_secrets().is_set() && before.image_pull_secrets().is_set())
-    spec.set_image_pull_secrets(before.image_pull_secrets());
-  keep_token(spec, before);
 }
 
 }  // namespace
@@ -196,25 +172,22 @@ Result<void> on_create(Call& call, Value& doc) {
   return {};
 }
 
-Result<void> on_update(Call&, Value& doc, const Value&) {
-  // Once the last gate is gone, the scheduler takes over the condition.
-  if (!Pod(doc).spec().scheduling_gates().empty() || !Pod(doc).status().is_set()) return {};
-  const auto gated = api::edit<Pod>(doc).status().conditions().find_if([](corev1::PodCondition c) {
-    return c.type() == "PodScheduled" && c.reason() == "SchedulingGated";
-  });
-  if (gated) gated->set_reason("SchedulingGatesEliminated").clear_message();
-  return {};
-}
-
 void on_status(Call&, Value& doc, const Value& old) {
   edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
   const auto status = api::edit<Pod>(doc).status();
   const auto& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);
+  keep_observed_generations(status, Pod(old).status());
 }
 
+// An update need not repeat what the Priority plugin has computed.
 void before_admission(Call&, Value& doc, const Value* old) {
-  if (old) keep_admission_fields(doc, *old);
+  if (!old) return;
+  const auto spec = api::edit<Pod>(doc).spec();
+  const corev1::PodSpec now = spec.view(), before = Pod(*old).spec();
+  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
+  if (!now.has_preemption_policy() && before.has_preemption_policy())
+    spec.set_preemption_policy(before.preemption_policy());
 }
 
 std::int64_t grace_period(const Value& doc, std::optional<std::int64_t> requested) {

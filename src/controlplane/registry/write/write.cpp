@@ -45,7 +45,8 @@ Task<Result<Written>> write_result(Core* core, const Target* target, const Plan*
     // In-process clients wait until their caches have reached the revision of a deletion.
     item = item ? make_item(item->key, with_revision(response->value, item->modified),
                             item->created, item->modified)
-                : served_item(served, response);
+                : response;
+    item = served_item(served, item);
   } else {
     if (!item) item = uncommitted_item(*plan->op);
     if (served.custom) {
@@ -91,6 +92,9 @@ Error to_api_error(const Core& core, const api::Resource& served, const Plan& pl
 // The store may have rejected a plan that was made from outdated objects. The local copy has caught
 // up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const Write& write, const Plan& plan, const Error& error) {
+  // As upstream, only an apply needs its managedFields to fit.
+  if (error.code == Code::too_large)
+    return !plan.was_too_large && write.patch_type != api::PatchType::apply;
   if (error.code != Code::already_exists) return store::is_rejection(error);
   return plan.name_suffix || write.type != Write::Type::create;
 }
@@ -107,6 +111,7 @@ bool needs_barrier_first(const Write& write, const WriteContext& context) {
 struct WriteProgress {
   // The local copy has every write that was acknowledged before this one began.
   bool current = false;
+  bool too_large = false;  // see Plan::was_too_large
   std::vector<const AdmissionPlugin*> prepared;
 };
 
@@ -174,6 +179,40 @@ void schedule_expiry(Core& core, const Target& target, const Plan& plan, const s
   core.expiry.schedule(item, core.options.event_ttl);
 }
 
+// Runs plan->continuation for the committed `item`, and returns the result of the whole request.
+Task<Result<Written>> continue_deletion(Core* core, const Target* target, const Plan* plan,
+                                        WriteContext context, ItemPtr item) {
+  Write rest{{.type = Write::Type::remove, .delete_options = *plan->continuation}, *target};
+  rest.target.subresource.clear();
+  context.recheck_access = nullptr;
+  const auto deleted =
+      co_await write_one(core, std::move(rest), std::move(context), Origin::continuation);
+  if (deleted) co_return co_await write_result(core, target, plan, deleted->item);
+  // Another writer may have removed the object first.
+  const auto current = core->store.get(item->key);
+  const bool gone =
+      current ? (*current)->created != item->created : current.error().code == Code::not_found;
+  if (gone) co_return co_await write_result(core, target, plan, std::move(item));
+  // The first step is stored, so the error must not say that nothing was written.
+  Error error = deleted.error();
+  if (error.code == Code::unavailable) error.message = "the deletion has begun, but did not finish";
+  co_return error;
+}
+
+// As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
+// gone, so a failure is only logged.
+Task<void> remove_endpoints(Core* core, const Target* service, WriteContext context) {
+  if (!core->find("", "endpoints", service->ns, service->name)) co_return;
+  Write removal{{Write::Type::remove},
+                {core->catalog.find("", "v1", "endpoints"), service->ns, service->name}};
+  context.recheck_access = nullptr;
+  const auto deleted =
+      co_await write_one(core, std::move(removal), std::move(context), Origin::continuation);
+  if (deleted || deleted.error().code == Code::not_found) co_return;
+  log::warn("registry", "failed to delete the Endpoints of a Service",
+            {{"namespace", service->ns}, {"name", service->name}, {"error", deleted.error()}});
+}
+
 }  // namespace
 
 Result<void> check_quorum(const Core& core) {
@@ -185,7 +224,7 @@ Result<void> check_quorum(const Core& core) {
                std::move(details)};
 }
 
-Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
+Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, Origin origin) {
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
   WriteProgress progress{.current = !core->store.may_lag()};
@@ -198,6 +237,8 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
     Plan plan;
+    plan.admitted = origin == Origin::continuation;
+    plan.was_too_large = progress.too_large;
     Result<void> planned;
     try {
       planned = co_await make_plan(core, &write, &context, &plan, &lock);
@@ -213,13 +254,21 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       if (committed) {
         schedule_expiry(*core, write.target, plan, **committed);
         lock.reset();
+        if (plan.continuation)
+          co_return co_await continue_deletion(core, &write.target, &plan, context, *committed);
+        if (plan.removed && write.target.resource->is("", "services"))
+          co_await remove_endpoints(core, &write.target, context);
         co_return co_await write_result(core, &write.target, &plan, *committed);
       }
       if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {
         co_return to_api_error(*core, *write.target.resource, plan, key, committed.error());
       }
       lock.reset();
-      progress.current = true;  // the store reports a conflict only when its cause is visible
+      if (committed.error().code == Code::too_large) {
+        progress.too_large = true;
+      } else {
+        progress.current = true;  // the store reports a conflict only when its cause is visible
+      }
       if (attempt >= kImmediateAttempts) {
         co_await core->env.clock->sleep_for(kConflictDelay * (attempt / kImmediateAttempts));
       }

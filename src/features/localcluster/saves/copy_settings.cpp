@@ -24,11 +24,15 @@ constexpr std::string_view kPortableFlags[] = {
 // Copies the settings that the API's state depends on.
 void copy_state_settings(const Settings& from, Settings& to) {
   to.nodes = from.nodes;
+  to.image_cache = from.image_cache;
   to.node_sizes = from.node_sizes;
   to.stopped_nodes = from.stopped_nodes;
   to.labels = from.labels;
   to.server_flags = from.server_flags;
   to.original_registry_ports = from.original_registry_ports;
+  to.node_settings.resize(from.node_settings.size());
+  for (std::size_t i = 0; i < from.node_settings.size(); ++i)
+    to.node_settings[i].name = from.node_settings[i].name;
 }
 
 template <class Predicate>
@@ -53,6 +57,11 @@ CopiedSettings settings_for_clone(const Settings& original) {
   if (std::exchange(s.address, defaults.address) != defaults.address)
     copy.omitted.emplace_back("--address");
   if (!std::exchange(s.publish, {}).empty()) copy.omitted.emplace_back("--publish");
+  s.conventions = {.search_domains = original.conventions.search_domains};
+  std::size_t mappings = 0;
+  for (cmdutil::NodeSettings& node : s.node_settings)
+    mappings += std::exchange(node.ports, {}).size();
+  if (mappings != 0) copy.omitted.emplace_back("port mappings");
   omit_server_flags(copy, [](const std::string& name) {
     return std::ranges::count(kFlagsOfOneCluster, name) != 0;
   });
@@ -65,7 +74,14 @@ CopiedSettings portable_settings(const Settings& original) {
   copy_state_settings(cloned, copy.settings);
   copy.settings.share_home = cmdutil::HomeSharing::none;
   copy.settings.logins = false;
+  copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
+  const auto has_own_settings = [](const cmdutil::NodeSettings& node) {
+    return !node.flags.empty() || !node.mounts.empty() || !node.kubelet.empty() ||
+           !node.registries.empty();
+  };
+  if (std::ranges::any_of(cloned.node_settings, has_own_settings))
+    copy.omitted.emplace_back("settings of single nodes");
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
   omit_server_flags(
       copy, [](const std::string& name) { return std::ranges::count(kPortableFlags, name) == 0; });

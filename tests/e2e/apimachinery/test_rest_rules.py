@@ -1,0 +1,322 @@
+"""The rules of upstream's generic registry, request handlers and REST strategies. With --upstream, the same checks run
+against kube-apiserver."""
+import base64
+
+import pytest
+
+from common import run
+
+CORE = "/api/v1/namespaces/default/"
+CONTAINERS = [{"name": "a", "image": "a"}]
+
+
+def events_until_deleted(admin, kind, first):
+    """Returns the types and the objects of the events that follow the version `first` of an object."""
+    metadata, types, versions = first["metadata"], [], []
+    query = {"resourceVersion": metadata["resourceVersion"], "fieldSelector": "metadata.name=" + metadata["name"]}
+    for event in admin.watch(kind, **query):
+        types.append(event["type"])
+        versions.append(event["object"])
+        if event["type"] == "DELETED":
+            break
+    return types, versions
+
+
+def test_the_event_of_a_removal_has_the_stored_object(admin):
+    admin.post(CORE + "configmaps", "held", metadata={"finalizers": ["a.io/b"]}, data={"a": "stored"})
+    marked = admin.expect(200, "DELETE", CORE + "configmaps/held")
+    last = admin.expect(
+        200, "PATCH", CORE + "configmaps/held", {"metadata": {"finalizers": None}, "data": {"a": "new"}}
+    )
+    assert (last["data"], last["metadata"].get("finalizers")) == ({"a": "new"}, None)
+    types, (seen,) = events_until_deleted(admin, "configmap", marked)
+    assert (types, seen["data"], seen["metadata"]["finalizers"]) == (["DELETED"], {"a": "stored"}, ["a.io/b"])
+
+    orphaning = admin.post(CORE + "configmaps", "orphaning", metadata={"finalizers": ["orphan"]})
+    admin.expect(200, "DELETE", CORE + "configmaps/orphaning?propagationPolicy=Background")
+    types, (seen,) = events_until_deleted(admin, "configmap", orphaning)
+    assert (types, seen["metadata"]["finalizers"]) == (["DELETED"], ["orphan"])
+
+
+def test_an_object_is_stored_without_managed_fields_that_do_not_fit(admin, either):
+    keys = either(4000, 8000)  # for etcd's limit, and for skiff's
+    data = {f"{number:0240}": "" for number in range(keys)}
+    assert "managedFields" not in admin.post(CORE + "configmaps", "large", data=data)["metadata"]
+    applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}, "data": data}
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    admin.expect(either(500, 413), "PATCH", CORE + "configmaps/applied?fieldManager=a", applied, headers)
+
+
+@pytest.mark.parametrize(
+    "name, node, phase, queries",
+    [
+        ("unscheduled", "", "Pending", [""]),
+        ("failed", "a", "Failed", [""]),
+        ("forced", "a", "Running", ["gracePeriodSeconds=0"]),
+        ("stopped", "a", "Running", ["gracePeriodSeconds=30", "gracePeriodSeconds=0"]),
+    ],
+)
+def test_a_pod_is_seen_terminating_before_it_is_gone(admin, name, node, phase, queries):
+    admin.post(CORE + "pods", name, spec={"nodeName": node, "containers": CONTAINERS})
+    path = f"{CORE}pods/{name}"
+    first = admin.expect(200, "PATCH", path + "/status", {"status": {"phase": phase}})
+    assert admin.expect(200, "DELETE", f"{path}?dryRun=All&{queries[0]}")["metadata"]["deletionTimestamp"]
+    for query in queries:
+        last = admin.expect(200, "DELETE", f"{path}?{query}")
+    admin.expect(404, "GET", path)
+    types, pods = events_until_deleted(admin, "pod", first)
+    assert types == ["MODIFIED"] * len(queries) + ["DELETED"]
+    assert all(pod["metadata"]["deletionTimestamp"] for pod in pods)
+    assert pods[-2]["metadata"]["deletionGracePeriodSeconds"] == 0
+    assert pods[-1] == last
+
+
+def test_an_eviction_sets_its_condition_first(admin):
+    first = admin.post(CORE + "pods", "evicted", spec={"containers": CONTAINERS})
+    options = {"preconditions": {"resourceVersion": first["metadata"]["resourceVersion"]}}
+    admin.post(
+        CORE + "pods/evicted/eviction", "evicted", apiVersion="policy/v1", kind="Eviction", deleteOptions=options
+    )
+    types, pods = events_until_deleted(admin, "pod", first)
+    assert types == ["MODIFIED", "MODIFIED", "DELETED"]
+    assert [one["type"] for one in pods[0]["status"]["conditions"]] == ["DisruptionTarget"]
+    assert ["deletionTimestamp" in pod["metadata"] for pod in pods] == [False, True, True]
+
+
+def message(*fields):
+    """Encodes pairs of a field number and bytes as protobuf."""
+
+    def varint(number):
+        return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+    return b"".join(varint(number << 3 | 2) + varint(len(value)) + value for number, value in fields)
+
+
+def post_protobuf(admin, collection, kind, *fields):
+    metadata = message((1, b"binary"))
+    body = b"k8s\0" + message((1, message((1, b"v1"), (2, kind))), (2, message((1, metadata), *fields)))
+    return admin.expect(201, "POST", CORE + collection, body, {"Content-Type": "application/vnd.kubernetes.protobuf"})
+
+
+def test_protobuf_strings_may_have_any_bytes(admin):
+    values = {"binary": bytes(range(256)), "text": b"a"}
+    entries = [(4, message((1, key.encode()), (2, value))) for key, value in values.items()]
+    secret = post_protobuf(admin, "secrets", b"Secret", (2, message((1, b"binary"), (2, b"old"))), *entries)
+    assert {key: base64.b64decode(value) for key, value in secret["data"].items()} == values
+
+    cut = b"a" * 1022 + "\u20ac".encode()[:2]  # as long as a message may be
+    texts = [(3, b"Reason"), (4, cut), (12, b"Action"), (14, b"a.io/b"), (15, b"instance")]
+    event = post_protobuf(admin, "events", b"Event", (10, b"\x08\x01"), *texts)
+    assert event["message"] == "a" * 1022 + "\ufffd" * 2
+
+
+def test_removing_a_scheduling_gate_leaves_the_status(admin):
+    gated = admin.post(CORE + "pods", "gated", spec={"schedulingGates": [{"name": "a"}], "containers": CONTAINERS})
+    free = admin.expect(200, "PATCH", CORE + "pods/gated", {"spec": {"schedulingGates": None}})
+    assert free["status"] == gated["status"]
+
+
+def test_an_update_of_a_pod_must_repeat_its_service_account(admin):
+    pod = {"metadata": {"name": "replaced"}, "spec": {"containers": CONTAINERS}}
+    spec = admin.expect(201, "POST", CORE + "pods", pod)["spec"]
+    admin.expect(422, "PUT", CORE + "pods/replaced", pod)
+    del spec["priority"], spec["preemptionPolicy"]
+    assert admin.expect(200, "PUT", CORE + "pods/replaced", {**pod, "spec": spec})["spec"]["priority"] == 0
+
+
+def test_a_pod_status_keeps_the_observed_generations_that_it_omits(admin):
+    admin.post(CORE + "pods", "observed", spec={"containers": CONTAINERS})
+    for observed in {"observedGeneration": 1}, {}:
+        status = {"conditions": [{"type": "a.io/b", "status": "True", **observed}], **observed}
+        pod = {"metadata": {"name": "observed"}, "spec": {"containers": CONTAINERS}, "status": status}
+        stored = admin.expect(200, "PUT", CORE + "pods/observed/status", pod)["status"]
+        assert stored["observedGeneration"] == stored["conditions"][0]["observedGeneration"] == 1
+
+
+def test_a_signer_cannot_change_the_approval(admin, tmp_path):
+    key = ["-newkey", "ed25519", "-nodes", "-keyout", tmp_path / "key"]
+    run("openssl", "req", "-new", *key, "-subj", "/CN=a", "-out", tmp_path / "request")
+    request = base64.b64encode((tmp_path / "request").read_bytes()).decode()
+    requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+    admin.post(requests, "a", spec={"request": request, "signerName": "a.io/b", "usages": ["client auth"]})
+
+    def send(subresource, **fields):
+        patch = {"status": {"conditions": [{"type": "Approved", "status": "True", **fields}]}}
+        return admin.expect(200, "PATCH", f"{requests}/a/{subresource}", patch)["status"]["conditions"][0]
+
+    approved = send("approval", reason="First", lastTransitionTime="2020-01-01T00:00:00Z")
+    assert send("status", reason="Second") == approved
+    assert send("approval", reason="Third")["lastTransitionTime"] == "2020-01-01T00:00:00Z"
+
+
+def test_the_lesser_rules_of_creation(admin):
+    assert admin.post(CORE + "configmaps", "counted", metadata={"generation": 5})["metadata"]["generation"] == 5
+    admin.post(CORE + "configmaps", "negative", 422, metadata={"generation": -1})
+    assert len(admin.post(CORE + "limitranges?dryRun=All", "", spec={"limits": []})["metadata"]["name"]) == 36
+    admin.expect(201, "PUT", "/apis/node.k8s.io/v1/runtimeclasses/a", {"metadata": {"name": "a"}, "handler": "a"})
+
+
+def workload(**spec):
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": CONTAINERS}}
+    return {"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec}
+
+
+def test_the_creator_of_a_daemon_set_manages_its_template_generation(admin):
+    metadata = admin.post("/apis/apps/v1/namespaces/default/daemonsets", "a", spec=workload())["metadata"]
+    assert metadata["annotations"] == {"deprecated.daemonset.template.generation": "1"}
+    managed = metadata["managedFields"][0]["fieldsV1"]["f:metadata"]["f:annotations"]
+    assert "f:deprecated.daemonset.template.generation" in managed
+
+
+OLD_LABEL = "beta.kubernetes.io/os"
+JOB = {"template": {"spec": {"restartPolicy": "Never", "containers": CONTAINERS}}}
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1500m"}}}
+LARGE_JOB = {**JOB, "completionMode": "Indexed", "completions": 100001, "parallelism": 10001}
+TOPOLOGY = {"matchLabelExpressions": [{"key": OLD_LABEL, "values": ["a"]}]}
+ENFORCED = {"name": "a", "annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+DOTTED = {"name": "a.b"}
+
+
+@pytest.mark.parametrize(
+    "kind, fields, text",
+    [
+        ("pod", {"metadata": DOTTED, "spec": {"containers": CONTAINERS}}, "metadata.name"),
+        ("deployment", {"metadata": DOTTED, "spec": workload()}, "metadata.name"),
+        ("replicaset", {"metadata": DOTTED, "spec": workload()}, "metadata.name"),
+        ("replicationcontroller", {"metadata": DOTTED, "spec": workload(selector={"a": "b"})}, "metadata.name"),
+        ("job", {"metadata": DOTTED, "spec": JOB}, "metadata.name"),
+        (
+            "cronjob",
+            {"metadata": DOTTED, "spec": {"schedule": "@daily", "jobTemplate": {"spec": JOB}}},
+            "metadata.name",
+        ),
+        ("job", {"spec": LARGE_JOB}, "completedIndexes"),
+        ("statefulset", {"spec": workload(revisionHistoryLimit=-1)}, "spec.revisionHistoryLimit"),
+        ("statefulset", {"spec": workload(volumeClaimTemplates=[{"metadata": {"name": "a"}, "spec": CLAIM}])}, "1500m"),
+        (
+            "resourcequota",
+            {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}},
+            "should be less than limits.cpu",
+        ),
+        ("serviceaccount", {"metadata": ENFORCED}, "enforce-mountable-secrets"),
+        ("endpointslice", {"addressType": "FQDN"}, "FQDN"),
+        ("runtimeclass", {"handler": "a", "scheduling": {"nodeSelector": {OLD_LABEL: "a"}}}, "scheduling.nodeSelector"),
+        ("storageclass", {"provisioner": "a", "allowedTopologies": [TOPOLOGY]}, "allowedTopologies[0]"),
+        ("csistoragecapacity", {"storageClassName": "a", "nodeTopology": {"matchLabels": {OLD_LABEL: "a"}}}, OLD_LABEL),
+    ],
+)
+def test_warnings(admin, kind, fields, text):
+    response = admin.request("POST", admin.path(kind, dryRun="All"), {"metadata": {"name": "warned"}, **fields})
+    assert response.status == 201, response.text
+    assert [text in warning for warning in response.warnings] == [True]
+
+
+def test_an_update_without_a_change_has_warnings_too(admin):
+    service = admin.post(CORE + "services", "warned", spec={"externalName": "a.io", "ports": [{"port": 1}]})
+    assert "spec.externalName" in admin.request("PUT", CORE + "services/warned", service).warnings[0]
+
+
+@pytest.fixture(scope="module")
+def patched(admin):
+    admin.post("/apis/apps/v1/namespaces/default/deployments", "patched", spec=workload())
+    return "/apis/apps/v1/namespaces/default/deployments/patched"
+
+
+def containers(*items, **directives):
+    return {"spec": {"template": {"spec": {"containers": list(items), **directives}}}}
+
+
+IMAGE = "/spec/template/spec/containers/00/image"
+MISORDERED = containers({"name": "a"}, **{"$setElementOrder/containers": [{"name": "b"}]})
+
+
+@pytest.mark.parametrize(
+    "media_type, patch, status",
+    [
+        ("strategic-merge-patch+json", containers({"image": "b"}), 500),
+        ("strategic-merge-patch+json", containers({"$patch": "merge"}), 500),
+        ("strategic-merge-patch+json", containers("a"), 500),
+        ("strategic-merge-patch+json", MISORDERED, 500),
+        ("strategic-merge-patch+json", {"spec": {"$patch": "merge"}}, 500),
+        ("strategic-merge-patch+json", {"spec": {"$retainKeys": 1}}, 400),
+        ("strategic-merge-patch+json", containers([]), 500),
+        ("merge-patch+json", b"null", 400),
+        ("merge-patch+json", {"kind": None}, 200),
+        ("json-patch+json", b"null", 200),
+        ("json-patch+json", [{"op": "replace", "path": IMAGE, "value": "b"}], 200),
+        ("json-patch+json", [{"op": "test", "path": "/metadata/a~b", "value": None}], 200),
+        ("json-patch+json", [{"op": "remove", "path": "spec"}], 422),
+        ("json-patch+json", [{"op": "test", "path": "/kind", "value": "Deployment", "note": ""}], 422),
+        ("apply-patch+yaml", b"{apiVersion: apps/v1, kind: Deployment, kind: Deployment}", 400),
+    ],
+)
+def test_the_status_of_an_odd_patch(admin, patched, media_type, patch, status):
+    path = patched + "?dryRun=All&fieldManager=a&fieldValidation=Strict"
+    admin.expect(status, "PATCH", path, patch, {"Content-Type": "application/" + media_type})
+
+
+@pytest.mark.parametrize(
+    "path, accept, status",
+    [
+        ("serviceaccounts/default?export=true", "", 400),
+        ("serviceaccounts/default?export=false", "", 200),
+        ("serviceaccounts?includeObject=Other", "", 200),
+        ("serviceaccounts?includeObject=Other", "application/json;as=Table;g=meta.k8s.io;v=v1", 400),
+        ("serviceaccounts", "text/yaml", 406),
+        ("serviceaccounts", "application/json;g=meta.k8s.io;v=v1", 406),
+        ("serviceaccounts", "application/json;stream=other", 406),
+        ("serviceaccounts", "application/json;q=0", 200),
+        ("pods/absent/exec?dryRun=All&command=a&stdout=1", "", 400),
+    ],
+)
+def test_the_status_of_an_odd_read(admin, path, accept, status):
+    assert admin.request("GET", CORE + path, headers={"Accept": accept}).status == status
+
+
+def test_field_selectors(admin):
+    admin.post(CORE + "pods", "hosted", spec={"nodeName": "host", "containers": CONTAINERS})
+    assert admin.names("pod", fieldSelector="spec.host=host") == ["hosted"]
+    assert "cluster-admin" in admin.names("clusterrole", fieldSelector="metadata.namespace=")
+    assert not admin.names("clusterrole", fieldSelector="metadata.namespace=default")
+    admin.expect(400, "GET", "/api/v1/nodes?fieldSelector=metadata.namespace=")
+    admin.expect(400, "GET", "/api/v1/namespaces?fieldSelector=name=default")
+
+
+def test_a_list_from_any_version_ignores_its_limit(admin):
+    listed = admin.expect(200, "GET", "/api/v1/namespaces?resourceVersion=0&limit=1")
+    assert len(listed["items"]) > 1 and "continue" not in listed["metadata"]
+
+
+def test_the_initial_events_of_every_watch_end_with_a_bookmark(admin):
+    query = {"resourceVersion": "0", "fieldSelector": "metadata.name=default"}
+    events = admin.watch("serviceaccount", allowWatchBookmarks=True, **query)
+    assert next(events)["type"] == "ADDED"
+    assert next(events)["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
+
+
+def test_a_streaming_list_reports_a_future_version_as_an_event(admin):
+    query = {"sendInitialEvents": True, "resourceVersionMatch": "NotOlderThan"}
+    event = next(admin.watch("serviceaccount", resourceVersion=999999, **query))
+    assert (event["type"], event["object"]["code"]) == ("ERROR", 504)
+    admin.expect(422, "GET", admin.path("serviceaccount", watch=True, **query, **{"continue": "a"}))
+
+
+def test_scaling_gives_no_manager_to_a_count_that_has_none(admin):
+    def managers_after_scaling(name, **spec):
+        admin.apply(
+            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": workload(**spec)}
+        )
+        admin.expect(200, "PATCH", admin.path("deployment", name, subresource="scale"), {"spec": {"replicas": 3}})
+        return [one.get("subresource") for one in admin.get("deployment", name)["metadata"]["managedFields"]]
+
+    assert managers_after_scaling("unmanaged") == [None]
+    assert managers_after_scaling("managed", replicas=2) == [None, "scale"]
+
+
+def test_the_endpoints_of_a_service_are_deleted_with_it(admin):
+    admin.post(CORE + "services", "manual", spec={"ports": [{"port": 1}]})
+    admin.post(CORE + "endpoints", "manual")
+    admin.expect(200, "DELETE", CORE + "services/manual?dryRun=All")
+    admin.expect(200, "GET", CORE + "endpoints/manual")
+    admin.expect(200, "DELETE", CORE + "services/manual")
+    admin.expect(404, "GET", CORE + "endpoints/manual")
