@@ -509,7 +509,7 @@ Task<void> create_in_process(client::Client* client, client::Ref ref, std::strin
 
 TEST_CASE("an admitted write is checked again without its webhooks") {
   Replicas r;
-  const std::string ns = "/api/v1/namespaces/n";
+  const std::string ns = "/api/v1/namespaces/n", quotas = ns + "/resourcequotas";
   send_to_leader(r, "POST", "/api/v1/namespaces", named("n"));
   SlowAdmission admission(r.clock);
   r.registry(1).set_admission(&admission);
@@ -526,17 +526,14 @@ TEST_CASE("an admitted write is checked again without its webhooks") {
     send_to_leader(r, "PUT", ns, R"({"metadata":{"name":"n","labels":{"a":"b"}}})");
   }
   SECTION("a port with the same counter is taken") {
-    send_to_leader(
-        r, "POST", ns + "/services",
-        named("t", R"("spec":{"type":"NodePort","ports":[{"port":80,"nodePort":30144}]})"));
+    const char* other = R"("spec":{"type":"NodePort","ports":[{"port":80,"nodePort":30144}]})";
+    send_to_leader(r, "POST", ns + "/services", named("t", other));
   }
   SECTION("a quota with room appears") {
-    send_to_leader(r, "POST", ns + "/resourcequotas",
-                   named("q", R"("spec":{"hard":{"services":"1"}})"));
+    send_to_leader(r, "POST", quotas, named("q", R"("spec":{"hard":{"services":"1"}})"));
   }
   SECTION("a full quota appears") {
-    send_to_leader(r, "POST", ns + "/resourcequotas",
-                   named("q", R"("spec":{"hard":{"services":"0"}})"));
+    send_to_leader(r, "POST", quotas, named("q", R"("spec":{"hard":{"services":"0"}})"));
     expected = Code::forbidden;
   }
   SECTION("its namespace is deleted") {
