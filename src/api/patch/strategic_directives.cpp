@@ -25,7 +25,10 @@ Result<ElementType> element_type_of(std::span<const Value> a, std::span<const Va
   Value::Type first = Value::Type::null;
   for (const auto list : {a, b}) {
     for (const Value& v : list) {
-      if (v.is_array()) return invalid("lists of lists are not supported");
+      if (v.is_array()) {
+        const std::string message = "lists of lists are not supported";
+        return found == ElementType::none ? invalid(message) : unmergeable(message);
+      }
       const Value::Type type = v.is_number() ? Value::Type::number : v.type();
       if (found == ElementType::none) {
         first = type;

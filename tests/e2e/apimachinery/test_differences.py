@@ -60,10 +60,13 @@ def test_a_new_map_with_a_directive_is_dropped(admin):
 def test_empty_is_not_a_change(admin, either):
     admin.post("/apis/storage.k8s.io/v1/storageclasses", "a", provisioner="a")
     admin.expect(either(422, 200), "PATCH", "/apis/storage.k8s.io/v1/storageclasses/a", {"parameters": {}})
+
+
+def test_an_empty_list_conflicts_with_an_absent_one(admin):
     role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "unset"}, "rules": []}
     headers = {"Content-Type": "application/apply-patch+yaml"}
     admin.expect(201, "PATCH", ROLES + "/unset?fieldManager=first", role, headers=headers)
-    admin.expect(either(409, 200), "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
+    admin.expect(409, "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
 
 
 def test_an_empty_list_becomes_null(admin):

@@ -211,6 +211,22 @@ def test_warnings(admin, kind, fields, text):
     assert [text in warning for warning in response.warnings] == [True]
 
 
+SLICE = {"driver": "A.io", "allNodes": True, "pool": {"name": "a", "resourceSliceCount": 1}}
+
+
+@pytest.mark.parametrize(
+    "kind, fields",
+    [
+        ("csidriver", {"spec": {"tokenRequests": [{"audience": "a"}]}}),
+        ("resourceslice", {"spec": SLICE}),
+        ("validatingwebhookconfiguration", {"metadata": {"name": "a.static.k8s.io"}}),
+    ],
+)
+def test_warnings_that_1_34_lacks(admin, either, kind, fields):
+    response = admin.request("POST", admin.path(kind, dryRun="All"), {"metadata": {"name": "warned"}, **fields})
+    assert (response.status, len(response.warnings)) == (201, either(0, 1))
+
+
 def test_an_update_without_a_change_has_warnings_too(admin):
     service = admin.post(CORE + "services", "warned", spec={"externalName": "a.io", "ports": [{"port": 1}]})
     assert "spec.externalName" in admin.request("PUT", CORE + "services/warned", service).warnings[0]

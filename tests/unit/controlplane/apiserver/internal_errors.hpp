@@ -19,6 +19,7 @@ inline bool is_upstream_internal_error(std::string_view body) {
       "unknown patch type",
       "merging lists cannot yet",
       "cannot merge lists",
+      "lists of lists are not supported",
       "does not contain declared merge key",
       "The order in patch list",
       "list element types are not identical",
