@@ -1,8 +1,10 @@
 // Maps JWT claims to a user, by the rules of an AuthenticationConfiguration.
 #include "authn/jwt_issuer.hpp"
 
+#include "skiff/api/cel_types.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/views/config.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -14,10 +16,22 @@ Error invalid_config(const std::string& field, const std::string& reason) {
   return {Code::bad_request, field + ": " + reason};
 }
 
-Result<Program> compile(std::string_view text, const std::string& field, const char* variable) {
-  auto program = Program::compile(text, {variable});
-  if (!program) return invalid_config(field, program.error().message);
-  return program;
+enum class Purpose : std::uint8_t { mapping, rule };
+
+// `variable` is "claims" or "user".
+Result<Program> compile(std::string_view text, const std::string& field, std::string_view variable,
+                        Purpose purpose = Purpose::mapping) {
+  using api::cel::plain_type;
+  using Kind = api::cel::Type::Kind;
+  const auto type =
+      variable == "user"
+          ? api::cel::user_type()
+          : api::cel::container_type(Kind::map, {plain_type(Kind::string), plain_type(Kind::dyn)});
+  auto checked = api::cel::check(text, {{std::string(variable), type}});
+  if (!checked) return invalid_config(field, checked.error().message);
+  const auto is_bool = api::cel::expect_result(*checked, *plain_type(Kind::boolean));
+  if (purpose == Purpose::rule && !is_bool) return invalid_config(field, is_bool.error().message);
+  return std::move(checked->program);
 }
 
 Result<Value> evaluate(const Program& program, const char* variable, const Value& document) {
@@ -94,7 +108,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
       return invalid_config(path, "exactly one of claim and expression is required");
     }
     if (!rule.text.empty()) {
-      SKIFF_TRY(rule.expression, compile(rule.text, path + ".expression", variable));
+      SKIFF_TRY(rule.expression, compile(rule.text, path + ".expression", variable, Purpose::rule));
     }
     out.push_back(std::move(rule));
   }
@@ -131,6 +145,10 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
       return invalid_config(field, "must be a domain-prefixed key, such as example.org/team");
     }
+    if (lower(key) != key.view()) return invalid_config(field, "must be in lower case");
+    if (std::ranges::any_of(out.extra_,
+                            [&](const auto& other) { return other.first == key.view(); }))
+      return invalid_config(field, "is duplicated");
     const std::string domain = key.substr(0, slash);
     if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
         domain.ends_with(".k8s.io")) {
@@ -200,10 +218,16 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
   registry::User user;
   SKIFF_TRY(user.name, username(claims));
   SKIFF_TRY(user.groups, groups(claims));
-  if (!uid_.claim.empty()) user.uid = claims[uid_.claim].as_string();
+  if (!uid_.claim.empty()) {
+    const Value* uid = claims.find(uid_.claim);
+    if (!uid || !(uid->is_string() || uid->is_null()))
+      return oidc_error("claim " + uid_.claim + " contains no uid");
+    user.uid = uid->as_string();
+  }
   if (uid_.expression) {
     const auto uid = evaluate(*uid_.expression, "claims", claims);
     if (!uid) return oidc_error("uid expression: " + uid.error().message);
+    if (!uid->is_string()) return oidc_error("the uid expression did not return a string");
     user.uid = uid->as_string();
   }
   if (const auto& jti = claims["jti"].as_string(); !jti.empty()) {

@@ -22,6 +22,7 @@ struct Context {
   http::Request request;
   http::Exchange* exchange = nullptr;  // set once the request is authorized
   TimePoint received;
+  TimePoint deadline = TimePoint::max();  // from ?timeout=
   Duration waited{};  // in the queues of flow control, and for admission webhooks
   RequestInfo info;
   const Route* route = nullptr;  // null for other paths
@@ -48,7 +49,10 @@ Attributes attributes_of(const Context& c);
 // before the response header is sent.
 void finish_response(Context& c, http::Response& response);
 
-// Responds with `reason` as a Status.
+// Returns `error` as a Status: in YAML if the request prefers that, and otherwise in JSON.
+http::Response error_response(const Context& c, const Error& error);
+
+// Responds with error_response().
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason);
 
 }  // namespace skiff::apiserver

@@ -192,8 +192,11 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
   const auto current = core->store.get(item->key);
   const bool gone =
       current ? (*current)->created != item->created : current.error().code == Code::not_found;
-  if (!gone) co_return deleted.error();
-  co_return co_await write_result(core, target, plan, std::move(item));
+  if (gone) co_return co_await write_result(core, target, plan, std::move(item));
+  // The first step is stored, so the error must not say that nothing was written.
+  Error error = deleted.error();
+  if (error.code == Code::unavailable) error.message = "the deletion has begun, but did not finish";
+  co_return error;
 }
 
 // As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
@@ -225,15 +228,18 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
   WriteProgress progress{.current = !core->store.may_lag()};
-  if (needs_barrier_first(write, context))
+  // Webhooks are called only once, so what selects them and what they see must be current.
+  if (needs_barrier_first(write, context) ||
+      (!progress.current && needs_external_admission(*core, write)))
     SKIFF_CO_CHECK(co_await catch_up(core, &context, &progress));
+  std::unique_ptr<Plan> admitted;  // of the last attempt, if it had hooks
   for (int attempt = 1;; ++attempt) {
     while (AdmissionPlugin* plugin = next_to_prepare(*core, write, context, progress)) {
       SKIFF_CO_CHECK(co_await plugin->prepare(&write, &context));
     }
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
-    Plan plan;
+    Plan plan = admitted ? std::move(*std::exchange(admitted, nullptr)) : Plan();
     plan.admitted = origin == Origin::continuation;
     plan.was_too_large = progress.too_large;
     Result<void> planned;
@@ -245,6 +251,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
     if (planned) planned = check_depth(plan);
     if (planned && plan.op && !plan.dry_run) {
       const std::string key = plan.op->key;
+      if (plan.validation.with_hooks) admitted = std::make_unique<Plan>(plan);
       SKIFF_CO_TRY(auto transaction, take_transaction(*core, context, plan));
       const auto results = co_await core->store.commit(std::move(transaction));
       const Result<ItemPtr>& committed = results.front();
@@ -263,6 +270,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
       lock.reset();
       if (committed.error().code == Code::too_large) {
         progress.too_large = true;
+        admitted.reset();
       } else {
         progress.current = true;  // the store reports a conflict only when its cause is visible
       }

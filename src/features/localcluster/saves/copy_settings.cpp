@@ -24,6 +24,7 @@ constexpr std::string_view kPortableFlags[] = {
 // Copies the settings that the API's state depends on.
 void copy_state_settings(const Settings& from, Settings& to) {
   to.nodes = from.nodes;
+  to.image_cache = from.image_cache;
   to.node_sizes = from.node_sizes;
   to.stopped_nodes = from.stopped_nodes;
   to.labels = from.labels;
@@ -73,6 +74,7 @@ CopiedSettings portable_settings(const Settings& original) {
   copy_state_settings(cloned, copy.settings);
   copy.settings.share_home = cmdutil::HomeSharing::none;
   copy.settings.logins = false;
+  copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
   const auto has_own_settings = [](const cmdutil::NodeSettings& node) {
     return !node.flags.empty() || !node.mounts.empty() || !node.kubelet.empty() ||
