@@ -218,6 +218,14 @@ class TestRootless(Clusters):
         answers_inside(api, entry["ip"], 81, "a")
         assert api.sh("client", "cat /proc/sys/net/ipv4/conf/eth0/route_localnet").strip() == "0"
 
+    def test_the_host_can_allow_low_ports(self, api, request):
+        setting = pathlib.Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")  # of the sandbox's network
+        request.addfinalizer(lambda: setting.write_text("1024"))
+        setting.write_text("80")
+        api.create(balancer("allowed", "a", 82))
+        assert "ports" not in published(api, "allowed")
+        answers(published(api, "allowed")["ip"], 82, "a")
+
     def test_a_closed_port_does_not_lead_to_a_cluster_that_listens_on_all_addresses(self, user, api):
         api.create(balancer("narrow", "a", 7020))
         user.api("two").create(balancer("wide", "other", 7021))
