@@ -161,13 +161,18 @@ class RuleWalk {
   // Cached programs serve every schema, so the few that need its types are compiled again.
   Result<Value> evaluate(const Program& program, const cel::Bindings& bindings, bool is_root) {
     if (!program.depends_on_types()) return program.evaluate(bindings, budget_);
-    charge_visit(bindings.schema->footprint());
-    const TypePtr self =
-        cel::type_of_schema(*bindings.schema, is_root || is_embedded(*bindings.schema));
-    if (!self) return program.evaluate(bindings, budget_);
-    const auto checked =
-        cel::check(program.text(), rule_variables(self, !bindings.optional.empty()));
-    return (checked ? checked->program : program).evaluate(bindings, budget_);
+    const bool optional = !bindings.optional.empty();
+    const auto [at, is_new] =
+        typed_.try_emplace({bindings.schema, program.text(), optional}, program);
+    if (is_new) {
+      charge_visit(bindings.schema->footprint());
+      const TypePtr self =
+          cel::type_of_schema(*bindings.schema, is_root || is_embedded(*bindings.schema));
+      if (!self) return program.evaluate(bindings, budget_);
+      if (auto checked = cel::check(program.text(), rule_variables(self, optional)))
+        at->second = std::move(checked->program);
+    }
+    return at->second.evaluate(bindings, budget_);
   }
 
   std::string evaluation_error(ValidationRule rule, const Error& error) {
@@ -228,6 +233,8 @@ class RuleWalk {
   FieldErrors& errors_;
   std::uint64_t& budget_;
   bool budget_exceeded_ = false;
+  // By schema, text, and whether oldSelf is optional.
+  std::map<std::tuple<const Value*, std::string, bool>, Program> typed_;
 };
 
 constexpr std::uint64_t kRuleLimit = 10'000'000;     // total cost of one rule
