@@ -348,7 +348,8 @@ EXPRESSIONS = {
     "matches": "object.data.text.matches('a{1000}a{1000}b')",
     "findAll": "object.data.text.findAll('a*b|a').size() > 0",
     "transformMap": "[lists.range(50000).transformMap(i, v, v)].all(m, m == m)",
-    "cheap": LOOP % "object.metadata.annotations.exists(k, true)" + " && false",  # stops at the first key
+    # Stops at the first key, for a cost of 15 each time.
+    "cheap": "lists.range(50000).all(i, object.metadata.annotations.exists(k, true)) && false",
 }
 
 
