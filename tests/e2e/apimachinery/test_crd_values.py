@@ -135,6 +135,14 @@ def test_a_merge_patch_removes_nulls_within_lists(admin):
     assert admin.patch("Merge", "a", {"spec": [None, {"a": None}]})["spec"] == [None, {}]
 
 
+def test_a_strict_apply_prunes_an_object_without_properties(admin):
+    establish(admin, crd("Value", crd_version(object_schema(spec={"type": "object"}))))
+    body, headers = manifest("Value", "a", "example.com/v1", spec={"a": 1}), {
+        "Content-Type": "application/apply-patch+yaml"
+    }
+    assert admin.expect(201, "PATCH", PATH + "/a?fieldManager=a&fieldValidation=Strict", body, headers)["spec"] == {}
+
+
 def test_a_whole_number_with_a_fraction_is_an_integer(admin, either):
     establish(admin, crd("Count", crd_version(object_schema(count=INTEGER))))
     admin.create(manifest("Count", "a", "example.com/v1", count=1))

@@ -235,6 +235,8 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     if (patch && !applied) return bad_patch(*patch, doc, ok.error().message);
     return bad_request(cannot_handle(target, doc, ok.error().message));
   }
+  // An apply has already refused undeclared fields, except in objects that declare none.
+  if (applied && resource.custom) unknown.clear();
   SKIFF_CHECK(report_strict_errors(target, doc, std::move(unknown), context, patch));
   if (repeated_owners) context.warn(kRepeatedOwners);
   const auto metadata = edit_metadata(doc);
