@@ -93,7 +93,10 @@ class Pruner {
     }
     if (value.is_null()) value = Value::object();
     std::vector<std::string> unknown;
-    if (auto done = api::decode(object_meta(), value, &unknown); !done) return done.error();
+    if (auto done = api::decode(object_meta(), value, &unknown); !done) {
+      if (path_ == name) return done.error();
+      return Error{done.error().code, path_ + ": Invalid value: " + done.error().message};
+    }
     for (const std::string& u : unknown) {
       // `unknown field "labelz"` becomes `unknown field "metadata.labelz"`.
       report(path_ + "." +

@@ -147,9 +147,10 @@ def test_a_deletion_in_another_version_reports_the_stored_object(admin, w):
     assert events(admin, w.v2, created, 1) == [("DELETED", "a", created["spec"])]
 
 
-def test_a_watch_ends_with_its_version_or_its_definition(admin, w, hook):
+def test_a_watch_ends_when_its_definition_changes_or_goes(admin, w, hook):
     admin.create(w.new("v2", replicas=1))
     for kind, remove, last in (
+        (w.v2, lambda: admin.patch("crd", w.crd, {"spec": {"names": {"categories": ["a"]}}}), []),
         (w.v1, lambda: w.define(hook, unserved=["v1"]), []),
         (w.v2, lambda: admin.delete("crd", w.crd), ["DELETED"]),
     ):

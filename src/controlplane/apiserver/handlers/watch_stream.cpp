@@ -31,7 +31,15 @@ constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one 
 constexpr Duration kBusyPeriod = std::chrono::seconds(1);
 constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than an election
 // As upstream, for the events that precede the removal of a CRD, such as its objects' deletions.
-constexpr Duration kDrainAfterRemoval = std::chrono::seconds(1);
+constexpr Duration kDrainAfterChange = std::chrono::seconds(1);
+
+// Whether two states of a CRD differ in their spec. Deletion also raises the generation.
+bool has_other_spec(const store::ItemPtr& first, const store::ItemPtr& now) {
+  if (!first || !now || first == now) return first != now;
+  const api::ObjectPtr a = api::Object::wrap(nullptr, first->value);
+  const api::ObjectPtr b = api::Object::wrap(nullptr, now->value);
+  return a->uid() != b->uid() || (a->generation() != b->generation() && !b->deleting());
+}
 
 // The WebSocket transport of a watch, which the fabric8 Java client and browsers use. Each event is
 // one message: text for JSON, and binary for protobuf. Use only on the event loop.
@@ -168,7 +176,7 @@ class WatchSession {
     stopped_->notify_all();
   }
 
-  // Calls stop() once the CRD or the version of `custom` is no longer served. Call before run().
+  // Calls stop() once `custom` is no longer served, or its CRD's spec changes. Call before run().
   void follow_definition(registry::Registry& registry, api::ResourcePtr custom,
                          const Executor& executor) {
     if (!stopped_) stopped_ = std::make_unique<Signal>(executor);
@@ -177,19 +185,22 @@ class WatchSession {
   }
 
   Task<void> run() {
-    Task<void> sending = custom_ ? race(send_all(), stop_when_removed()) : send_all();
+    Task<void> sending = custom_ ? race(send_all(), stop_when_redefined()) : send_all();
     return socket_ ? race(socket_->wait_for_close(), std::move(sending)) : std::move(sending);
   }
 
  private:
   // Runs until it is cancelled.
-  Task<void> stop_when_removed() {
+  Task<void> stop_when_redefined() {
     const api::Resource& r = *custom_;
     store::KeyWatch definition(clock_, registry_->store(),
                                fmt::format("{}{}.{}", registry::kCrdKeys, r.plural, r.group));
+    registry::Catalog& catalog = registry_->catalog();
+    const store::ItemPtr first = catalog.definition_of(r);
     for (;;) {
-      if (!registry_->catalog().find(r.group, r.version, r.plural)) {
-        co_await clock_.sleep_for(kDrainAfterRemoval);
+      if (!catalog.find(r.group, r.version, r.plural) ||
+          has_other_spec(first, catalog.definition_of(r))) {
+        co_await clock_.sleep_for(kDrainAfterChange);
         stop();
       }
       co_await definition.changed();

@@ -1,4 +1,4 @@
-// Tracks a CRD's current definition for watches, which outlive schema and webhook changes.
+// Tracks a CRD's current definition for watches, which may outlive schema and webhook changes.
 #pragma once
 
 #include "skiff/controlplane/registry/catalog.hpp"
