@@ -1,5 +1,7 @@
 #include "node_settings.hpp"
 
+#include <netinet/in.h>
+
 #include <filesystem>
 
 #include "host_ports.hpp"
@@ -58,7 +60,7 @@ Result<void> check_port_mappings(const cmdutil::LocalClusterSettings& settings) 
         continue;
       }
       Error error = annotate(sockets.error(), "port mapping of " + settings.name_of_node(n));
-      if (error.code == Code::forbidden) {
+      if (error.code == Code::forbidden && mapping.host < IPPORT_RESERVED) {
         error.message += fmt::format(
             "; allow it with: sudo sysctl net.ipv4.ip_unprivileged_port_start={}", mapping.host);
       }

@@ -360,13 +360,18 @@ class Supervisor {
     watch_nodes();
     start_load_balancers();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
-    for (;;) {
+    for (Backoff backoff(100ms, 10s);;) {
       ports_->watch(*client_, settings_);
       for (const std::string& name : running_) {
         if (cmdutil::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
       }
       const Result<void> started = co_await start_agents();
-      if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
+      if (!started) {  // for example, while several servers elect a leader
+        log::error("up", "failed to start node; retrying", {{"error", started.error()}});
+        co_await clock_.sleep_for(backoff.next());
+        continue;
+      }
+      backoff.reset();
       while (!settings_changed_) co_await changed_.wait();
       settings_changed_ = false;
     }
