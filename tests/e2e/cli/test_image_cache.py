@@ -281,8 +281,8 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     build(user, "later", "shop")
     assert word(api, "later", "shop") == "later"
     hub.push("pulled")
-    user.run("podman", "pull", "-q", "--tls-verify=false", f"{OPEN}/pulled:1")
-    assert "not present" in failure(api, "pulled", f"{OPEN}/pulled:1", "Never")
+    user.run("podman", "pull", "-q", "--tls-verify=false", "localhost:5000/pulled:1")
+    assert "not present" in failure(api, "pulled", "localhost:5000/pulled:1", "Never")
 
     user.skiff("down one")
     wrapper = f'#!/bin/sh\n[ "$1" = save ] && echo no space >&2 && exit 1\nexec {shutil.which("podman")} "$@"\n'

@@ -251,7 +251,7 @@ def kill_when_staged(user, pattern, line):
 
     def reached():
         try:
-            return any(any(s.glob(pattern)) for s in user.clusters.glob(".*") if s.name not in before)
+            return any(any(s.glob(pattern)) for s in user.clusters.glob(".skiff-*") if s.name not in before)
         except OSError:  # the command has just renamed or removed it
             return False
 

@@ -367,7 +367,7 @@ def rebuild_and_load(dev, api):
     output = dev.run("bash", "-c", "./skiff image import <(podman save piped:1)").stdout
     assert output.split() == ["localhost/piped:1", "piped:1"]
     assert "archive is empty" in dev.run("bash", "-c", "true | ./skiff image import -", ok=False).stderr
-    assert not list(dev.clusters.glob("shop/node-3/images/layers/*")), "imported images are stored more than once"
+    assert not list(dev.clusters.glob("shop/node-*/images/layers/*")), "images are stored outside the cache"
     api.delete("pod", "node-1")
     assert "used by a container" in dev.refused("image rm tools:1")
     assert "podman: " in dev.refused("image load missing:1")
