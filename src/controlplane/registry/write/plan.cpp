@@ -76,6 +76,11 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
     if (text == expected) continue;
     if (merged && !ignored && !required && text.empty() && expected == api_version)
       return bad_request("a patch must not remove apiVersion");
+    if (required && expected == kind && !text.empty() && (merged || !patch)) {
+      api::FieldErrors problems;
+      problems.invalid("kind", text, fmt::format("must be {}", kind));
+      return problems.to_error(target.resource->group, text, api::object_meta(doc).name());
+    }
     std::string reason;
     if (!given.is_string() && !given.is_null()) {
       reason = fmt::format("{} must be a string", field);
@@ -92,6 +97,8 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
   }
   return {};
 }
+
+constexpr const char* kRepeatedOwners = ".metadata.ownerReferences: duplicate entries were removed";
 
 // Returns whether there were any.
 bool drop_repeated_owners(Value& doc) {
@@ -229,8 +236,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     return bad_request(cannot_handle(target, doc, ok.error().message));
   }
   SKIFF_CHECK(report_strict_errors(target, doc, std::move(unknown), context, patch));
-  if (repeated_owners && context.warnings)
-    context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
+  if (repeated_owners) context.warn(kRepeatedOwners);
   const auto metadata = edit_metadata(doc);
   metadata.clear_self_link();
   const auto& ns = metadata.view().namespace_();
@@ -247,6 +253,10 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
                   ") does not match the namespace on the request (" + target.ns + ")");
   }
   return {};
+}
+
+void remove_repeated_owners(Value& doc, const WriteContext& context) {
+  if (drop_repeated_owners(doc)) context.warn(kRepeatedOwners);
 }
 
 Result<void> decode_request(const Target& target, Value& doc, const WriteContext& context) {
@@ -415,6 +425,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   request.context = &context;
   request.dependencies = &plan.dependencies;
   if (plan.operation != Operation::remove) request.object = &plan.document;
+  if (request.object && plan.is_object) request.managed_fields = &plan.managed_fields;
   if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
   if (plan.replaces && plan.operation != Operation::create) {
     const bool scale = write.target.subresource == "scale";
