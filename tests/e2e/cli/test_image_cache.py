@@ -12,6 +12,7 @@ import pytest
 
 import debian
 import sandbox
+from api import Api
 from common import run, wait_for
 from images import Registry, busybox_rootfs, digest, directory, entry, layer, layer_of
 from local_clusters import LocalUser
@@ -293,6 +294,14 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     user.api("two").create(pod("failed", "shop"))
     user.api("two").wait_event("failed", "FailedToLoadImage", "no space")
     assert "not present" in failure(up(user, "closed", "--logins=false"), "shop", "shop", "Never")
+
+
+@needs_podman
+def test_a_cluster_with_kinds_node_names_gets_builds_too(user):
+    user.run("ln", "-sf", user.binary, "kind")
+    user.run(user.home / "kind", "create", "cluster")
+    build(user, "kind", "shop:kind")
+    assert word(Api.from_kubeconfig(user.config, "kind-kind"), "shop", "shop:kind", "Never") == "kind"
 
 
 @needs_podman
