@@ -12,6 +12,7 @@ import pytest
 
 import debian
 import sandbox
+from api import Api
 from common import run, wait_for
 from images import Registry, busybox_rootfs, digest, directory, entry, layer, layer_of
 from local_clusters import LocalUser
@@ -281,8 +282,8 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     build(user, "later", "shop")
     assert word(api, "later", "shop") == "later"
     hub.push("pulled")
-    user.run("podman", "pull", "-q", "--tls-verify=false", f"{OPEN}/pulled:1")
-    assert "not present" in failure(api, "pulled", f"{OPEN}/pulled:1", "Never")
+    user.run("podman", "pull", "-q", "--tls-verify=false", "localhost:5000/pulled:1")
+    assert "not present" in failure(api, "pulled", "localhost:5000/pulled:1", "Never")
 
     user.skiff("down one")
     wrapper = f'#!/bin/sh\n[ "$1" = save ] && echo no space >&2 && exit 1\nexec {shutil.which("podman")} "$@"\n'
@@ -293,6 +294,14 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     user.api("two").create(pod("failed", "shop"))
     user.api("two").wait_event("failed", "FailedToLoadImage", "no space")
     assert "not present" in failure(up(user, "closed", "--logins=false"), "shop", "shop", "Never")
+
+
+@needs_podman
+def test_a_cluster_with_kinds_node_names_gets_builds_too(user):
+    user.run("ln", "-sf", user.binary, "kind")
+    user.run(user.home / "kind", "create", "cluster")
+    build(user, "kind", "shop:kind")
+    assert word(Api.from_kubeconfig(user.config, "kind-kind"), "shop", "shop:kind", "Never") == "kind"
 
 
 @needs_podman
