@@ -92,7 +92,9 @@ class Validator {
                          const std::string& path) {
     charge_visit(path.size() / 8 + value.as_string().size());
     ValidationResult out;
-    if (old && *old == value) return out;
+    // As upstream, a whole object never counts as unchanged.
+    const Value* comparable = embedded_errors_ && path.empty() ? nullptr : old;
+    if (comparable && *comparable == value) return out;
     check_type(schema, value, path, out);
     if (!value.is_null()) alternatives(schema, value, path, out);
     if (value.is_string()) string(schema, value, path, out);
@@ -100,7 +102,7 @@ class Validator {
     if (value.is_array()) array(schema, value, old, path, out);
     enumeration(schema, value, path, out);
     if (value.is_object()) object(schema, value, old, path, out);
-    if (!out.valid() && is_unchanged(schema, value, old)) return {};
+    if (!out.valid() && is_unchanged(schema, value, comparable)) return {};
     return out;
   }
 

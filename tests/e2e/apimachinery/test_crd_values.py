@@ -179,9 +179,11 @@ def test_transition_rules_also_apply_to_an_update_without_changes(admin):
     admin.expect(422, "PATCH", admin.path("Counter", "a"), {"count": 1})
 
 
-def test_another_kind_is_invalid_and_errors_can_be_yaml(admin, check):
+def test_another_kind_is_invalid_and_a_status_can_be_yaml(admin, check):
     refusal = admin.expect(422, "POST", PATH, manifest("Other", "a", "example.com/v1"), {"Accept": "application/yaml"})
     assert b"\nreason: Invalid\n" in refusal and b"must be Value" in refusal
+    admin.create(manifest("Value", "a", "example.com/v1"))
+    assert b"\nstatus: Success\n" in admin.expect(200, "DELETE", PATH + "/a", None, {"Accept": "application/yaml"})
 
 
 CELLS = {

@@ -307,7 +307,8 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     auto written =
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
-    if (written->returns_status) co_return removed_status(*c->resource, written->item);
+    if (written->returns_status)
+      co_return in_preferred_text(*c, removed_status(*c->resource, written->item));
     const bool accepted = may_answer_accepted && !written->removed;
     Result<http::Response> response = co_await respond(c, std::move(*written));
     if (response && accepted) response->status = 202;

@@ -105,13 +105,16 @@ void finish_response(Context& c, http::Response& response) {
   log_response(c, response);
 }
 
-http::Response error_response(const Context& c, const Error& error) {
-  http::Response response = status_response(error);
+http::Response in_preferred_text(const Context& c, http::Response status) {
   if (const auto form = negotiate(c.request); form && form->encoding == Encoding::yaml) {
-    response.body = encode_as(*form, std::move(response.body));
-    response.headers.set("Content-Type", std::string(form->content_type()));
+    status.body = encode_as(*form, std::move(status.body));
+    status.headers.set("Content-Type", std::string(form->content_type()));
   }
-  return response;
+  return status;
+}
+
+http::Response error_response(const Context& c, const Error& error) {
+  return in_preferred_text(c, status_response(error));
 }
 
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {

@@ -49,7 +49,10 @@ Attributes attributes_of(const Context& c);
 // before the response header is sent.
 void finish_response(Context& c, http::Response& response);
 
-// Returns `error` as a Status: in YAML if the request prefers that, and otherwise in JSON.
+// Converts a response with a Status from JSON to YAML if the request prefers that.
+http::Response in_preferred_text(const Context& c, http::Response status);
+
+// Returns `error` as a Status, in_preferred_text().
 http::Response error_response(const Context& c, const Error& error);
 
 // Responds with error_response().

@@ -67,7 +67,7 @@ struct FieldWriteState {
     write.api_version = api_version;
     write.manager = manager_of(context);
     write.subresource = target.subresource;
-    write.now = now;
+    if (target.subresource != "scale") write.now = now;  // upstream records no time for scaling
     write.ignored = ignored;
     write.keep_given = context.keep_managed_fields;
     write.versions = &versions;
