@@ -144,11 +144,14 @@ def test_a_failure_of_the_authorization_webhook_is_no_refusal(api, provider):
 
 
 def test_a_certificate_names_a_user_once_and_with_a_uid(api_server, api):
+    config = api_server.files / "openssl.cnf"  # openssl leaves out attributes that it does not know
+    config.write_text("oid_section=oids\n[oids]\nuserUID=1.3.6.1.4.1.57683.2\n[req]\ndistinguished_name=dn\n[dn]\n")
+
     def holder(subject, token=None):
-        stem = issue(api_server.data / "pki/ca", api_server.files / "holder", subject)
+        stem = issue(api_server.data / "pki/ca", api_server.files / "holder", subject, "-config", config)
         return api.as_user(token, **key_pair(stem))
 
-    user = holder("/CN=uma/O=system:authenticated/1.3.6.1.4.1.57683.2=17").expect(201, "POST", WHOAMI, {})
+    user = holder("/CN=uma/O=system:authenticated/userUID=17").expect(201, "POST", WHOAMI, {})
     assert (user["status"]["userInfo"]["uid"], user["status"]["userInfo"]["groups"]) == ("17", ["system:authenticated"])
     holder("/O=system:masters").expect(401, "POST", WHOAMI, {})
     assert "olga" in str(holder("/O=system:masters", "opaque").expect(201, "POST", WHOAMI, {}))

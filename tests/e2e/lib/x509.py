@@ -45,7 +45,7 @@ def new_certificate(stem, subject, *flags, key=NEW_KEY):
     return stem
 
 
-def issue(ca, stem, subject):
+def issue(ca, stem, subject, *flags):
     """The same for a client certificate that is signed by CA.crt and CA.key."""
     extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=clientAuth"]
-    return new_certificate(stem, subject, "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key", *extensions)
+    return new_certificate(stem, subject, "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key", *extensions, *flags)

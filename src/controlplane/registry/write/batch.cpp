@@ -41,6 +41,7 @@ struct Batch {
   WriteContext context;
   std::vector<Result<Written>> results{writes.size(),
                                        errors::internal("the write was interrupted")};
+  Origin origin = Origin::request;
   std::size_t running = 0;
   Signal ended{core->env.executor};
 };
@@ -52,8 +53,8 @@ Task<void> write_in_order(Batch* batch, WriteSequence sequence) {
   });
   for (const std::size_t i : sequence) {
     try {
-      batch->results[i] =
-          co_await write_one(batch->core, std::move(batch->writes[i]), batch->context);
+      batch->results[i] = co_await write_one(batch->core, std::move(batch->writes[i]),
+                                             batch->context, batch->origin);
     } catch (...) {
       batch->results[i] = contain_exception(batch->core->env, "registry", "batch");
     }
@@ -62,6 +63,16 @@ Task<void> write_in_order(Batch* batch, WriteSequence sequence) {
 
 Task<void> run_batch(Batch* batch, TaskGroup* tasks) {
   Core& core = *batch->core;
+  // Writes with webhooks begin with a barrier. One for all keeps them in one commit.
+  const auto has_hooks = [&](const Write& write) { return needs_external_admission(core, write); };
+  if (core.store.may_lag() && check_quorum(core) && std::ranges::any_of(batch->writes, has_hooks)) {
+    const Result<void> current = annotate(co_await core.barrier.wait(), "nothing was written");
+    if (!current) {
+      std::ranges::fill(batch->results, Result<Written>(current.error()));
+      co_return;
+    }
+    batch->origin = Origin::current_batch;
+  }
   const bool leads = core.store.leader_role() == store::LeaderRole::leader;
   const std::size_t limit = leads ? kMaxLocalWrites : kMaxForwardedWrites;
   for (WriteSequence& sequence : group_by_object(batch->writes)) {

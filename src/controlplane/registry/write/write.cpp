@@ -227,10 +227,10 @@ Result<void> check_quorum(const Core& core) {
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, Origin origin) {
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
-  WriteProgress progress{.current = !core->store.may_lag()};
+  WriteProgress progress{.current = !core->store.may_lag() || origin == Origin::current_batch};
   // Webhooks are called only once, so what selects them and what they see must be current.
   if (needs_barrier_first(write, context) ||
-      (!progress.current && needs_external_admission(*core, write)))
+      (!progress.current && origin == Origin::request && needs_external_admission(*core, write)))
     SKIFF_CO_CHECK(co_await catch_up(core, &context, &progress));
   std::unique_ptr<Plan> admitted;  // of the last attempt, if it had hooks
   for (int attempt = 1;; ++attempt) {

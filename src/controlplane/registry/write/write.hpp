@@ -5,8 +5,11 @@
 
 namespace skiff::registry {
 
-// A continuation is the rest of a request that was admitted; see Plan::continuation.
-enum class Origin : std::uint8_t { request, continuation };
+enum class Origin : std::uint8_t {
+  request,
+  current_batch,  // one of a batch that has passed the read barrier
+  continuation,   // the rest of a request that was admitted; see Plan::continuation
+};
 
 // Plans a transaction, commits it, and starts again after a conflict.
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context,
