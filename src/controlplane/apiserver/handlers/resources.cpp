@@ -187,6 +187,12 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
   w.warnings = &c.warnings;
   if (c.audit) w.audit = &c.audit->annotations();
   w.waited = &c.waited;
+  constexpr Duration kMaxWriteTime = 34s;  // as upstream, but not for a whole collection
+  w.deadline = c.deadline;
+  if (c.info.verb != "deletecollection")
+    w.deadline = std::min(c.deadline, c.received + kMaxWriteTime);
+  w.given_manager = c.request.query.get("fieldManager");
+  w.given_validation = c.request.query.get("fieldValidation");
   SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
   SKIFF_TRY(w.dry_run, parse_dry_run(c.request.query, options_kind));
   SKIFF_TRY(w.field_validation,
@@ -301,7 +307,8 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     auto written =
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
-    if (written->returns_status) co_return removed_status(*c->resource, written->item);
+    if (written->returns_status)
+      co_return in_preferred_text(*c, removed_status(*c->resource, written->item));
     const bool accepted = may_answer_accepted && !written->removed;
     Result<http::Response> response = co_await respond(c, std::move(*written));
     if (response && accepted) response->status = 202;
