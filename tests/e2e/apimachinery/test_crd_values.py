@@ -135,6 +135,14 @@ def test_a_merge_patch_removes_nulls_within_lists(admin):
     assert admin.patch("Merge", "a", {"spec": [None, {"a": None}]})["spec"] == [None, {}]
 
 
+def test_a_strict_apply_prunes_an_object_without_properties(admin):
+    establish(admin, crd("Value", crd_version(object_schema(spec={"type": "object"}))))
+    body, headers = manifest("Value", "a", "example.com/v1", spec={"a": 1}), {
+        "Content-Type": "application/apply-patch+yaml"
+    }
+    assert admin.expect(201, "PATCH", PATH + "/a?fieldManager=a&fieldValidation=Strict", body, headers)["spec"] == {}
+
+
 def test_a_whole_number_with_a_fraction_is_an_integer(admin, either):
     establish(admin, crd("Count", crd_version(object_schema(count=INTEGER))))
     admin.create(manifest("Count", "a", "example.com/v1", count=1))
@@ -171,9 +179,11 @@ def test_transition_rules_also_apply_to_an_update_without_changes(admin):
     admin.expect(422, "PATCH", admin.path("Counter", "a"), {"count": 1})
 
 
-def test_another_kind_is_invalid_and_errors_can_be_yaml(admin, check):
+def test_another_kind_is_invalid_and_a_status_can_be_yaml(admin, check):
     refusal = admin.expect(422, "POST", PATH, manifest("Other", "a", "example.com/v1"), {"Accept": "application/yaml"})
     assert b"\nreason: Invalid\n" in refusal and b"must be Value" in refusal
+    admin.create(manifest("Value", "a", "example.com/v1"))
+    assert b"\nstatus: Success\n" in admin.expect(200, "DELETE", PATH + "/a", None, {"Accept": "application/yaml"})
 
 
 CELLS = {
