@@ -107,7 +107,8 @@ ItemPtr uncommitted_item(const store::Op& op);
 // The first phase for each type of write; each sets plan.finish.
 Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
 // Like the above, from plan.document. Also used when an apply or PUT creates the object.
-Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan,
+                       const Write* apply = nullptr);
 Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan);

@@ -89,7 +89,8 @@ Result<void> draft_create(Core& core, Write& write, const WriteContext& context,
   return draft_new(core, write.target, context, plan);
 }
 
-Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan,
+                       const Write* apply) {
   const api::Resource& served = *target.resource;
   const api::Resource& hub = keys::hub(served);
   if (served.custom && served.custom->terminating) {
@@ -101,7 +102,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   plan.finish = finish_create;
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
-  SKIFF_CHECK(decode_document(target, *served.type, doc, context));
+  SKIFF_CHECK(decode_document(target, *served.type, doc, context, apply));
   const auto metadata = edit_metadata(doc);
   if (served.namespaced && target.ns.empty()) target.ns = metadata.view().namespace_();
   if (served.namespaced && target.ns.empty()) {

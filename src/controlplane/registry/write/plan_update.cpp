@@ -509,7 +509,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
     const bool scale = target.subresource == "scale";
     SKIFF_CHECK(scale ? apply_scale(core, target, context, patch, plan)
                       : apply_configuration(core, target, context, patch, plan));
-    if (!plan.replaces) return draft_new(core, target, context, plan);
+    if (!plan.replaces) return draft_new(core, target, context, plan, &write);
   } else if (!plan.replaces) {
     return errors::not_found(served, target.name);
   } else if (target.subresource == "scale") {
