@@ -20,7 +20,7 @@ kind: ValidatingAdmissionPolicy
 metadata: {name: hostile}
 spec:
   matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [pods]}]}
-  validations: [{expression: "!has(object.metadata.labels)", messageExpression: oldObject.metadata.annotations.hostile}]
+  validations: [{expression: "!has(object.metadata.labels)", messageExpression: string(oldObject.metadata.annotations.hostile)}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
