@@ -182,8 +182,8 @@ def test_transition_rules_also_apply_to_an_update_without_changes(admin):
 def test_another_kind_is_invalid_and_a_status_can_be_yaml(admin, check):
     refusal = admin.expect(422, "POST", PATH, manifest("Other", "a", "example.com/v1"), {"Accept": "application/yaml"})
     assert b"\nreason: Invalid\n" in refusal and b"must be Value" in refusal
-    admin.create(manifest("Value", "a", "example.com/v1"))
-    assert b"\nstatus: Success\n" in admin.expect(200, "DELETE", PATH + "/a", None, {"Accept": "application/yaml"})
+    admin.create(manifest("Value", "b", "example.com/v1"))
+    assert b"\nstatus: Success\n" in admin.expect(200, "DELETE", PATH + "/b", None, {"Accept": "application/yaml"})
 
 
 CELLS = {
