@@ -210,3 +210,14 @@ TEST_CASE("partially created sandboxes and containers are removed") {
     for (const auto& left : f.leftovers()) FAIL_CHECK(left);
   }
 }
+
+TEST_CASE("closing the runtime does not wait for the shim of a sandbox that is being started") {
+  RuntimeFixture f;
+  // The caller gives up at once, as a kubelet that stops does, but the start goes on.
+  const auto at_once = []() -> Task<void> { co_return; };
+  CHECK_FALSE(f.run(race_for(f.runtime().run_sandbox(f.sandbox_config()), at_once())).has_value());
+  f.restart();
+  const auto sandboxes = f.runtime().list_sandboxes();
+  REQUIRE(sandboxes.size() == 1);
+  CHECK(f.sh(sandboxes[0].id, "echo adopted") == "adopted\n");
+}

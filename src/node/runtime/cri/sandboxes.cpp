@@ -223,6 +223,8 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   }
   sandbox->status.state = SandboxState::ready;
   sandboxes_[context.id] = sandbox;
+  // close() did not know this sandbox yet, and waits for the reader of its shim.
+  if (events_.closed()) sandbox->shim->close();
   emit_event(RuntimeEvent::Type::sandbox_started, *sandbox);
   co_await update_qos_shares();
   co_return context.id;
