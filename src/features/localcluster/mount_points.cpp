@@ -44,7 +44,7 @@ std::vector<cmdutil::NodeMount> mounts_of_node(const cmdutil::LocalClusterSettin
 }
 
 void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
-                                 const std::string& data_dir) {
+                                 const std::string& node_directory) {
   const std::string link = kKubeletLink;
   const auto is_below = [&](const cmdutil::NodeMount& mount) {
     return cmdutil::normal_path(mount.target).starts_with(link + "/");
@@ -56,11 +56,13 @@ void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
   std::ranges::copy_if(mounts, std::back_inserter(moved), is_below);
   // Without the link, both paths need the mount. Version 0.1.0 made a directory in its place.
   std::error_code ec;
-  const bool has_link = !fs::is_directory(fs::symlink_status(data_dir + "/root" + link, ec)) &&
-                        std::ranges::none_of(mounts, is_at_link);
+  const bool has_link =
+      !fs::is_directory(fs::symlink_status(node_directory + "/root" + link, ec)) &&
+      std::ranges::none_of(mounts, is_at_link);
   if (has_link) std::erase_if(mounts, is_below);
   for (cmdutil::NodeMount& mount : moved) {
-    mount.target = data_dir + "/kubelet" + cmdutil::normal_path(mount.target).substr(link.size());
+    mount.target =
+        node_directory + "/kubelet" + cmdutil::normal_path(mount.target).substr(link.size());
     mounts.push_back(std::move(mount));
   }
 }

@@ -17,9 +17,9 @@ std::vector<cmdutil::NodeMount> mounts_of_node(const cmdutil::LocalClusterSettin
                                                std::int64_t number);
 
 // Moves the mounts below kKubeletLink to where the link leads, and behind the other mounts, one of
-// which provides `data_dir`. Call it on the host.
+// which provides `node_directory`. Call it on the host.
 void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
-                                 const std::string& data_dir);
+                                 const std::string& node_directory);
 
 // If `target` is missing from a read-only directory, such as one of the host's system directories,
 // covers that directory with a writable one that has the same entries. Call it on the node.

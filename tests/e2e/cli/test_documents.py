@@ -120,10 +120,11 @@ def test_help_shows_the_documented_maturity_of_each_feature():
     commands = dict(re.findall(r"(?m)^  skiff (\w+) (.*)", run(SKIFF, "help", "all").stdout))
     flags = dict(re.findall(r"(?m)^ +--(\S+) (.*)", run(SKIFF, "server", "--help").stdout))
     for feature, source in sources.items():
-        own = re.findall(r'\{"(\w+)", \w+, Command::', source)
+        own = re.findall(r'\{"(\w+)", \w+, Command::(?!Section::hidden)', source)
         texts = [commands[name] for name in own] + [run(SKIFF, name, "--help").stdout for name in own]
         texts += [flags[name] for name in re.findall(r'flags\.add\(\s*"([\w-]+)"', source)]
-        assert {"experimental" if "experimental" in text else "stable" for text in texts} == {documented[feature]}
+        shown = {"experimental" if "experimental" in text else "stable" for text in texts}
+        assert shown == (set() if feature == "kind" else {documented[feature]})  # it is only run through a link
 
 
 def shell_of(uid):
