@@ -169,6 +169,7 @@ def test_knowing_a_digest_gives_no_access(user, hub, tmp_path):
     login.unlink()
 
 
+@pytest.mark.full
 def test_only_layers_that_nothing_uses_are_removed(user, hub):
     layers = {name: hub.push(name, entry("padding", bytes(1 << 20))) for name in ("saved", "stopped", "old", "new")}
 
@@ -236,6 +237,7 @@ def test_a_cluster_that_stops_during_a_download_harms_no_other(user, hub, comman
     assert not os.listdir(user.clusters / ".image-cache/ingest")
 
 
+@pytest.mark.full
 def test_the_cache_is_kept_between_ci_runs(user, hub):
     hidden = layer(entry("www/.wh..wh..opq"), entry("bin/.wh.wget"), directory("home", uid=1000), entry("word", b"ci"))
     hub.registry.push("ci", "1", ["sh"], [busybox_rootfs(), hidden])
@@ -297,6 +299,7 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
 
 
 @needs_podman
+@pytest.mark.full
 def test_a_cluster_with_kinds_node_names_gets_builds_too(user):
     user.run("ln", "-sf", user.binary, "kind")
     user.run(user.home / "kind", "create", "cluster")
@@ -305,6 +308,7 @@ def test_a_cluster_with_kinds_node_names_gets_builds_too(user):
 
 
 @needs_podman
+@pytest.mark.full
 def test_layers_get_their_owners_once_there_are_subordinate_ids(user, hub):
     own = hub.push("owners", directory("home", uid=1000))
     hub.registry.push("above", "1", ["sh"], [busybox_rootfs(), own, layer(entry("home/file"), entry("word", b"up"))])
@@ -355,6 +359,7 @@ def test_sudo_uses_the_logins_and_images_of_its_caller(user, tmp_path, request):
     assert word(api, "mine", "mine:1", "Never") == "mine"
 
 
+@pytest.mark.full
 def test_why_shows_the_progress_of_a_long_pull(user, hub):
     gate = hub.stall(hub.push("long", entry("padding", bytes(8 << 20))))
     api = up(user, "one")
