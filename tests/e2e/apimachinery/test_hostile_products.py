@@ -415,7 +415,7 @@ def test_a_long_mutation_is_applied(load):
     data = dict.fromkeys(keys(8000), "x" * 100)
     assert admitted(load, 201, "long", **data)["data"] == dict.fromkeys(list(data)[1:], "new")
     assert admitted(load, 201, "long", "b", **data)["data"] == data, "the patch was applied"
-    assert "JSON Patch" in admitted(load, 422, "long", other="")["message"]
+    assert "JSON Patch" in admitted(load, 403, "long", other="")["message"]
 
 
 @pytest.mark.full
