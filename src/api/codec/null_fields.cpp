@@ -114,11 +114,6 @@ const NullFields* NullFields::inside(std::string_view name) const {
 }
 
 void NullFields::append_value(std::string& out, std::string_view name, const Value& value) const {
-  // Upstream stores protobuf, in which an empty list is an unset one.
-  if (value.is_array() && value.empty() && std::ranges::count(names, name) != 0) {
-    out += "null";
-    return;
-  }
   if (const NullFields* inner = inside(name)) return append_with_nulls(out, *inner, value);
   append_json(out, value);
 }

@@ -69,9 +69,9 @@ def test_an_empty_list_conflicts_with_an_absent_one(admin):
     admin.expect(409, "PATCH", ROLES + "/unset?fieldManager=other", role, headers=headers)
 
 
-def test_an_empty_list_becomes_null(admin):
+def test_an_empty_list_stays_a_list(admin, either):
     rules = admin.post(ROLES, "empty", rules=[])["rules"]
-    assert rules is None
+    assert rules == either(None, [])
 
 
 def test_embedded_json_is_compared_by_value(admin, either):
