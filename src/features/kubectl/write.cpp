@@ -200,7 +200,8 @@ Value with_saved_config(const Session& s, Value object) {
 
 Value document_of(const api::Object& object) {
   Result<Value> parsed = api::parse_stored_json(object.json());
-  return parsed ? std::move(*parsed) : object.root();
+  if (!parsed) return object.root();
+  return std::move(*parsed);
 }
 
 const char* dry_run_suffix(const Request& r) {
