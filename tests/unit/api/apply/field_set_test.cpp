@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/stored_json.hpp"
 #include "skiff/api/value.hpp"
 
 namespace field_set_test {
@@ -67,9 +68,13 @@ TEST_CASE("fieldsV1 that is truncated or too deep is refused") {
   CHECK(FieldSet::read(whole, true).has_value());
   for (std::size_t size = 0; size < whole.size(); ++size)
     CHECK_FALSE(FieldSet::read(whole.substr(0, size), true).has_value());
-  std::string deep;
-  for (int i = 0; i < 2000; ++i) deep += R"({"f:a":)";
-  CHECK_FALSE(FieldSet::read(deep + '{' + std::string(2001, '}'), true).has_value());
+  const auto nested = [](std::size_t depth) {
+    std::string text;
+    for (std::size_t i = 1; i < depth; ++i) text += R"({"f:a":)";
+    return text + '{' + std::string(depth, '}');
+  };
+  CHECK(FieldSet::read(nested(kMaxObjectDepth), true).has_value());
+  CHECK_FALSE(FieldSet::read(nested(kStoredLimits.max_depth + 2), true).has_value());
 }
 
 TEST_CASE("field set operations treat each path independently") {

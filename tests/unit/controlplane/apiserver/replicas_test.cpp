@@ -226,7 +226,7 @@ TEST_CASE("a lagging server uses the current CRD") {
   SECTION("one that is being deleted") {
     r.replicate();
     send_to_leader(r, "DELETE", kCrds + "/widgets.example.com");
-    CHECK(r.status(1, "POST", kWidgets, named("w", type + R"("size":1)")) == 405);
+    CHECK(r.status(1, "POST", kWidgets, named("w", type + R"("size":1)")) == 403);
   }
 }
 
