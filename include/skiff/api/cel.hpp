@@ -38,7 +38,12 @@ struct AccessRequest {
   // "system:serviceaccount:NS:NAME" to check a ServiceAccount; "" to check the requesting user.
   std::string user;
 };
-using Authorizer = std::function<bool(const AccessRequest&)>;
+struct AccessDecision {
+  bool allowed = false;
+  std::string reason;  // may be empty
+  std::string error;   // empty unless an authorizer has failed
+};
+using Authorizer = std::function<AccessDecision(const AccessRequest&)>;
 
 // The variables an expression is evaluated with. Documents must outlive the evaluation.
 struct Bindings {

@@ -5,6 +5,7 @@
 #include "cel/messages.hpp"
 #include "cel/unifier.hpp"
 #include "skiff/api/version.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::api::cel {
@@ -69,6 +70,13 @@ class Checker {
   Analysis analyze(Node& root) {
     run(root);
     for (auto& [node, resolution] : out_.nodes) resolution.type = types_.final(resolution.type);
+    for (const auto& [at, error] : errors_) {
+      if (out_.error) {
+        out_.error->message += "\n" + error.message;
+      } else {
+        out_.error = error;
+      }
+    }
     if (types_.exhausted()) out_.error = error_at(text_, 0, "the types are too complex");
     return std::move(out_);
   }
@@ -113,7 +121,10 @@ class Checker {
 
   // Returns dyn, with which checking continues.
   TypePtr fail(const Node& n, std::string_view reason) {
-    if (!out_.error) out_.error = error_at(text_, n.at, reason);
+    if (error_bytes_.exceeded()) return dyn_;
+    Error error = error_at(text_, n.at, reason);
+    error_bytes_.spend(error.message.size());
+    errors_.emplace(n.at, std::move(error));
     return dyn_;
   }
   static std::string undeclared_message(std::string_view name) {
@@ -221,7 +232,7 @@ class Checker {
     }
     out_.nodes[&n].overloads = std::move(matching);
     if (result) return result;
-    if (out_.error) return dyn_;
+    if (error_bytes_.exceeded()) return dyn_;
     if (!declared) return fail(n, undeclared_message(function));
     std::string given = method ? show(arguments.front()) + ".(" : "(";
     for (std::size_t i = method ? 1 : 0; i < arguments.size(); ++i)
@@ -367,6 +378,7 @@ class Checker {
   }
 
   static constexpr std::size_t kTypeStepsPerByte = 64, kMinTypeSteps = 100'000;
+  static constexpr std::size_t kMaxErrorBytes = 8192;  // each error quotes its line
 
   std::string_view text_;
   const Variables& variables_;
@@ -374,6 +386,8 @@ class Checker {
   const TypePtr dyn_ = plain_type(Kind::dyn);
   Unifier types_{kMinTypeSteps + kTypeStepsPerByte * text_.size()};
   std::vector<std::pair<std::string_view, TypePtr>> locals_;
+  std::multimap<std::size_t, Error> errors_;  // by position
+  Budget error_bytes_{kMaxErrorBytes};
   Analysis out_;
 };
 

@@ -18,7 +18,7 @@ struct Analysis {
   std::unordered_map<const Node*, Resolution> nodes;
   std::set<std::string, std::less<>> used;  // variables
   bool depends_on_types = false;            // see Program
-  std::optional<Error> error;               // the first; checking continues after it
+  std::optional<Error> error;               // all of them, in the order of the text
   std::optional<Error> undeclared;          // the first that even a stored expression may not have
 
   const TypePtr& type_of(const Node& node) const { return nodes.at(&node).type; }

@@ -28,6 +28,8 @@ constexpr char kName[] = "name";
 constexpr char kPath[] = "path";
 constexpr char kFieldSelector[] = "fieldSelector";
 constexpr char kLabelSelector[] = "labelSelector";
+constexpr char kReason[] = "reason";
+constexpr char kError[] = "error";
 
 Result<Data> service_account(EvalContext&, AuthorizerCheck authorizer, const std::string& ns,
                              const std::string& name) {
@@ -58,14 +60,21 @@ Result<Data> check_access(EvalContext& context, AuthorizerCheck authorizer,
   request.field_selector = part(kFieldSelector);
   request.label_selector = part(kLabelSelector);
   request.user = part("user");
-  const bool allowed = context.bindings.authorizer(request);
-  return make_opaque({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
+  const AccessDecision decision = context.bindings.authorizer(request);
+  return make_opaque({Opaque::Kind::decision,
+                      decision.allowed ? "allowed" : "denied",
+                      {{kReason, decision.reason}, {kError, decision.error}}});
 }
 
 Result<Data> allowed(EvalContext&, Decision decision) { return Data(decision->text == "allowed"); }
 
-Result<Data> empty_decision_text(EvalContext&, Decision) { return Data(std::string()); }
-Result<Data> errored(EvalContext&, Decision) { return Data(false); }
+template <const char* part>
+Result<Data> decision_text(EvalContext&, Decision decision) {
+  return Data(decision->parts.at(part));
+}
+Result<Data> errored(EvalContext&, Decision decision) {
+  return Data(!decision->parts.at(kError).empty());
+}
 
 constexpr FunctionEntry kAccessTable[] = {
     {"group", typed<with<kGroup>>, "authorizer.(string) groupcheck"},
@@ -79,8 +88,8 @@ constexpr FunctionEntry kAccessTable[] = {
     {"serviceAccount", typed<service_account>, "authorizer.(string, string) authorizer"},
     {"check", typed<check_access>, "pathcheck.(string) decision;resourcecheck.(string) decision"},
     {"allowed", typed<allowed>, "decision.() bool"},
-    {"reason", typed<empty_decision_text>, "decision.() string"},
-    {"error", typed<empty_decision_text>, "decision.() string"},
+    {"reason", typed<decision_text<kReason>>, "decision.() string"},
+    {"error", typed<decision_text<kError>>, "decision.() string"},
     {"errored", typed<errored>, "decision.() bool"},
 };
 

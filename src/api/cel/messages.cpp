@@ -11,8 +11,8 @@ constexpr std::string_view kProtobufPackage = "google.protobuf.";
 
 struct Message {
   std::string_view name;
-  std::string_view fields;  // "name:type;..."
-  std::string_view value = "dyn";
+  std::string_view fields;      // "name:type;..."
+  std::string_view value = {};  // its type; empty for a wrapper of the only field
 };
 
 constexpr Message kMessages[] = {
@@ -29,10 +29,16 @@ constexpr Message kMessages[] = {
     {"Struct", "fields:map(string, dyn)", "map(string, dyn)"},
     {"Duration", "seconds:int;nanos:int", "duration"},
     {"Timestamp", "seconds:int;nanos:int", "timestamp"},
+    {"Any", "type_url:string;value:bytes", "dyn"},
     {"Value",
      "null_value:int;number_value:double;string_value:string;bool_value:bool;"
-     "struct_value:map(string, dyn);list_value:list(dyn)"},
+     "struct_value:map(string, dyn);list_value:list(dyn)",
+     "dyn"},
 };
+
+TypePtr wrapper_type(const Type& plain) {
+  return std::make_shared<Type>(Type{.kind = plain.kind, .name = "wrapper(" + plain.text() + ")"});
+}
 
 // `given` holds seconds and nanoseconds.
 Result<Data> time_of(bool is_timestamp, const Data& given) {
@@ -69,7 +75,9 @@ std::optional<MessageType> message_type(std::string_view name) {
     const std::string_view key = next_token(field, ':');
     fields.emplace(key, parse_type(field));
   }
-  return MessageType{object_type(std::string(name), std::move(fields)), parse_type(known->value)};
+  TypePtr value =
+      known->value.empty() ? wrapper_type(*fields.begin()->second) : parse_type(known->value);
+  return MessageType{object_type(std::string(name), std::move(fields)), std::move(value)};
 }
 
 Result<Data> message_value(std::string_view name, std::span<const Entry> fields) {
@@ -81,6 +89,7 @@ Result<Data> message_value(std::string_view name, std::span<const Entry> fields)
     if (type == types.end() || type_name(zero_value(type->second->kind)) != type_name(field.value))
       return no_overload();
   }
+  if (name == "Any") return evaluation_error("the content of a google.protobuf.Any is not decoded");
   if (name == "Duration" || name == "Timestamp")
     return time_of(name == "Timestamp", make_map({fields.begin(), fields.end()}));
   if (fields.empty()) return name == "Value" ? Data() : zero_value(types.begin()->second->kind);

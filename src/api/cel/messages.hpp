@@ -11,8 +11,12 @@ namespace skiff::api::cel {
 
 struct MessageType {
   TypePtr fields;  // an object type
-  TypePtr value;   // dyn where the value may be compared with null
+  TypePtr value;
 };
+
+// A scalar type that also admits null, such as `wrapper(int)`.
+inline bool is_wrapper(const Type& type) { return type.name.starts_with("wrapper("); }
+
 std::optional<MessageType> message_type(std::string_view name);
 
 // `name` must have a message_type(). Fails if a field has the wrong type or is out of range.

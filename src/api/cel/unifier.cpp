@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "cel/messages.hpp"
+
 namespace skiff::api::cel {
 namespace {
 
@@ -9,7 +11,7 @@ using Kind = Type::Kind;
 
 bool is_nullable(const Type& t) {
   return t.kind == Kind::object || t.kind == Kind::duration || t.kind == Kind::timestamp ||
-         t.kind == Kind::null || t.kind == Kind::optional;
+         t.kind == Kind::null || t.kind == Kind::optional || is_wrapper(t);
 }
 
 }  // namespace
@@ -62,6 +64,7 @@ bool Unifier::assignable(const TypePtr& a, const TypePtr& b) {
   if (a->kind == Kind::dyn || b->kind == Kind::dyn) return true;
   if (a->kind == Kind::null) return is_nullable(*b);
   if (b->kind == Kind::null) return is_nullable(*a);
+  if (is_wrapper(*a) || is_wrapper(*b)) return a->kind == b->kind;
   return a->kind == b->kind && a->name == b->name &&
          (a->kind == Kind::type || all_assignable(a->inner, b->inner));
 }

@@ -20,7 +20,7 @@ std::string run(std::string_view text, std::uint64_t budget = kExpressionBudget)
   Bindings b;
   b.documents["object"] = &kObject;
   b.authorizer = [](const AccessRequest& q) {
-    return q.verb == "create" && q.group == "apps" && q.resource == "deployments";
+    return AccessDecision{q.verb == "create" && q.group == "apps" && q.resource == "deployments"};
   };
   const auto result = program->evaluate(b, budget);
   return result ? to_json(*result) : "error: " + result.error().message;
@@ -237,7 +237,8 @@ TEST_CASE("each variable of a policy has a cost limit of its own") {
   const Variable variables[] = {{"a", twice}, {"b", twice}};
   const Program both = Program::compile("variables.a && variables.b", {"variables"}).value();
   const auto run_within = [&](std::uint64_t& budget) {
-    const Bindings bindings{.variables = variables, .authorizer = [](auto&) { return true; }};
+    const Bindings bindings{.variables = variables,
+                            .authorizer = [](auto&) { return AccessDecision{true}; }};
     return both.evaluate(bindings, budget);
   };
   std::uint64_t enough = 2'000'000, scarce = 1'200'000;
