@@ -92,6 +92,9 @@ struct AdmissionSettings {
   std::vector<EventLimit> event_limits;  // EventRateLimit
 };
 
+// The names of the plugins that can be enabled and disabled, sorted.
+std::vector<std::string> admission_plugin_names();
+
 // Builds the settings from --enable-admission-plugins, --disable-admission-plugins and
 // --admission-control-config-file. `configuration` is null or an AdmissionConfiguration
 // (apiserver.config.k8s.io/v1) with each plugin's `configuration` inline. Fails with bad_request if

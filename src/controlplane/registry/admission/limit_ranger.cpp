@@ -186,7 +186,10 @@ Result<void> check_cost(const Call& call, const Value& doc, const std::vector<Ob
 
 }  // namespace
 
-Result<void> apply_default_limits(Call& call, Value& doc) {
+Result<void> apply_default_limits(Call& call, Value& doc, const Value* old) {
+  if (old &&
+      (call.target.subresource != "resize" || api::object_meta(old).has_deletion_timestamp()))
+    return {};
   const std::vector<ObjectPtr> ranges = ranges_of(call);
   if (ranges.empty()) call.require_none("limitranges");
   if (ranges.empty() || !call.resource.is("", "pods")) return {};

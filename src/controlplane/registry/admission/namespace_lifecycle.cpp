@@ -1,4 +1,4 @@
-// NamespaceLifecycle and NamespaceExists reject creates in a missing or terminating namespace.
+// NamespaceLifecycle and NamespaceExists reject writes in a missing or terminating namespace.
 #include "admission/steps.hpp"
 #include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -20,6 +20,10 @@ bool is_namespace_terminating(const store::Item& ns) {
   return !scan::find(ns.value, {metadata.name, metadata.value.members().front().name}).empty();
 }
 
+Error missing_namespace(const Call& call) {
+  return errors::not_found(*api::find_resource("", "v1", "namespaces"), call.target.ns);
+}
+
 // Null if the write needs no stored namespace.
 Result<ItemPtr> find_namespace(Call& call) {
   const std::string& ns = call.target.ns;
@@ -27,8 +31,7 @@ Result<ItemPtr> find_namespace(Call& call) {
   ItemPtr item = call.core.find("", "namespaces", "", ns);
   if (!item) {
     if (call.core.find_for(call.context, "namespaces", "", ns)) return ItemPtr();
-    static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
-    return errors::not_found(*namespaces, ns);
+    return missing_namespace(call);
   }
   // Otherwise the object could outlive a namespace that is deleted before the commit.
   call.require_unchanged(*item);
@@ -62,9 +65,12 @@ Result<void> require_active_namespace(Call& call, const Value& doc) {
 }
 
 Result<void> check_namespace_of_request(Call& call, const AdmissionRequest& request) {
-  if (request.operation != Operation::create || creates_object(request)) return {};
-  const ItemPtr item = call.core.find("", "namespaces", "", call.target.ns);
-  if (!item || !is_namespace_terminating(*item)) return {};
+  const bool update = request.operation == Operation::update;
+  if (!update && (request.operation != Operation::create || creates_object(request))) return {};
+  if (call.target.ns.empty()) return {};
+  const ItemPtr item = call.core.find_for(call.context, "namespaces", "", call.target.ns);
+  if (!item && update) return missing_namespace(call);
+  if (!item || update || !is_namespace_terminating(*item)) return {};
   return terminating_error(call, *request.object);
 }
 

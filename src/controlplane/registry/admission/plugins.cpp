@@ -89,7 +89,7 @@ constexpr Steps kSteps[] = {
      check_new<require_namespace>},
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, nullptr,
      check_written<limit_anti_affinity>},
-    {Plugin::limit_ranger, has_limit_ranges, on_create<apply_default_limits>, check_limit_ranges},
+    {Plugin::limit_ranger, has_limit_ranges, apply_default_limits, check_limit_ranges},
     {Plugin::service_account, is_pods, on_create<apply_service_account>, check_service_account},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, force_pull_policy_always, validate_pull_policies},
@@ -121,6 +121,8 @@ class StepsPlugin final : public AdmissionPlugin {
   bool handles(const api::Resource& stored) const override { return steps_.handles(stored); }
   Result<void> mutate(const AdmissionRequest& request) override {
     if (!steps_.mutate || is_for_binding(request)) return {};
+    if (request.target->subresource == "resize" && steps_.position != Plugin::limit_ranger)
+      return {};
     Call call = call_of(request);
     return steps_.mutate(call, *request.object, request.old);
   }

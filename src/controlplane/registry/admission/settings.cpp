@@ -68,21 +68,12 @@ constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlug
 constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
                                                  "PodGroupProtection", "PodGroupWorkloadExists"};
 
-std::string all_names() {
-  std::vector<std::string> names;
-  for (const PluginInfo& row : kPlugins) {
-    if (!row.name.empty()) names.emplace_back(row.name);
-  }
-  std::ranges::sort(names);
-  return join(names, ", ");
-}
-
 Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
   const auto at = std::ranges::find_if(
       kPlugins, [&](const PluginInfo& row) { return !name.empty() && row.name == name; });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
   return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
-                     "; available plugins: " + all_names());
+                     "; available plugins: " + join(admission_plugin_names(), ", "));
 }
 
 Result<void> set_enabled(const std::vector<std::string>& names, bool enabled, std::string_view flag,
@@ -180,6 +171,15 @@ Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, Admission
 }
 
 }  // namespace
+
+std::vector<std::string> admission_plugin_names() {
+  std::vector<std::string> names;
+  for (const PluginInfo& row : kPlugins) {
+    if (!row.name.empty()) names.emplace_back(row.name);
+  }
+  std::ranges::sort(names);
+  return names;
+}
 
 AdmissionSettings::AdmissionSettings() {
   for (std::size_t i = 0; i < kPlugins.size(); ++i) plugins.set(i, kPlugins[i].enabled);

@@ -51,12 +51,13 @@ Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
 // Pod Security admission: checks pods against their namespace's policy, and validates the policy
 // labels. Rejects or warns, on the final document.
 Result<void> check_pod_security(Call& call, const AdmissionRequest& request);
-Result<void> apply_default_limits(Call& call, Value& doc);
+Result<void> apply_default_limits(Call& call, Value& doc, const Value* old);
 Result<void> check_limit_ranges(Call& call, const AdmissionRequest& request);
 // Fail unless the namespace of the new object `doc` exists, or exists and is not terminating.
 Result<void> require_namespace(Call& call, const Value& doc);
 Result<void> require_active_namespace(Call& call, const Value& doc);
-// Rejects a Binding, Eviction or TokenRequest in a terminating namespace.
+// Rejects an update in a missing namespace, and a Binding, Eviction or TokenRequest also in a
+// terminating one.
 Result<void> check_namespace_of_request(Call& call, const AdmissionRequest& request);
 
 }  // namespace skiff::registry::admission

@@ -294,7 +294,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     SKIFF_CHECK(set_defaults(hub, doc));
   }
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
-  if (!target.subresource.empty()) return {};
+  if (!target.subresource.empty() && target.subresource != "resize") return {};
   Call call{core, target, hub, context, plan.dependencies};
   return run_mutating_plugins(call, doc, &old);
 }
