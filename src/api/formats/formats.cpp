@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/domain_path.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -232,6 +233,10 @@ bool is_strict_subnet(std::string_view inner, std::string_view outer) {
 ErrorMessages host_name_errors(std::string_view s) {
   if (address_family(s) != AddressFamily::none) return {"must be a DNS name, not an IP address"};
   return dns1123_subdomain_errors(s);
+}
+
+bool is_domain_prefixed_path(std::string_view text) {
+  return domain_prefixed_path_errors(text).empty();
 }
 
 ErrorMessages domain_prefixed_path_errors(std::string_view s) {

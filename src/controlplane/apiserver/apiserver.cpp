@@ -10,9 +10,10 @@
 namespace skiff::apiserver {
 namespace {
 
-std::vector<Authorizer::Member> configured_authorizers(const Options& options) {
-  if (options.access) return options.access->state().authorizers;
-  return {{Authorizer::Mode::node, nullptr}, {Authorizer::Mode::rbac, nullptr}};
+const std::shared_ptr<const Authorizer::Members>& configured_authorizers(const Options& options) {
+  static const auto defaults = std::make_shared<const Authorizer::Members>(
+      Authorizer::Members{{Authorizer::Mode::node, nullptr}, {Authorizer::Mode::rbac, nullptr}});
+  return options.access ? options.access->state().authorizers : defaults;
 }
 
 FlowControl::Options flow_options(const Options& options) {
@@ -60,7 +61,7 @@ struct ApiServer::State {
       .pod_log = {env, registry, kubelets},
       .connect = {env, registry, kubelets},
       .proxy = {env, registry, kubelets},
-      .aggregator_proxy = {env, aggregator, flow_control, request_metrics},
+      .aggregator_proxy = {env, aggregator, remote_discovery, flow_control, request_metrics},
       .non_resource = {env, registry.catalog(), health, discovery, remote_discovery, openapi,
                        tokens, version_json(options)},
       .routes = {registry, authorizer, history_access, options},

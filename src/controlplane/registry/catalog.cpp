@@ -8,7 +8,7 @@
 namespace skiff::registry {
 
 bool Catalog::serves(const api::Resource* built_in) const {
-  return built_in != nullptr && !disabled_groups_.contains(built_in->group);
+  return built_in != nullptr && !(is_disabled_ && is_disabled_(*built_in));
 }
 
 void Catalog::apply(const store::Item& item, bool erased) {

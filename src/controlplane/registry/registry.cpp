@@ -24,7 +24,7 @@ struct Registry::State {
 
 Registry::Registry(Env env, store::Store& store, Options options)
     : state_(std::make_unique<State>(
-          State{env, store, options, Catalog(store, options.disabled_groups), nullptr, nullptr})) {
+          State{env, store, options, Catalog(store, options.is_disabled), nullptr, nullptr})) {
   auto& admission = state_->options.admission;
   if (!admission) admission = std::make_shared<const AdmissionSettings>();
 }

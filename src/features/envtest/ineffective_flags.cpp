@@ -9,12 +9,10 @@ constexpr auto kValue = IneffectiveFlag::Syntax::value;
 constexpr auto kBoolean = IneffectiveFlag::Syntax::boolean;
 
 constexpr IneffectiveFlag kApiServerFlags[] = {
-    {"admission-control"},
     {"aggregator-reject-forwarding-redirect", kBoolean},
     {"allow-metric-labels"},
     {"allow-metric-labels-manifest"},
     {"allow-privileged", kBoolean, "true"},
-    {"anonymous-auth", kBoolean, "false"},
     {"apiserver-count"},
     {"audit-log-batch-buffer-size"},
     {"audit-log-batch-max-size"},
@@ -102,13 +100,6 @@ constexpr IneffectiveFlag kApiServerFlags[] = {
     {"proxy-client-cert-file"},
     {"proxy-client-key-file"},
     {"request-timeout"},
-    {"requestheader-allowed-names"},
-    {"requestheader-client-ca-file"},
-    {"requestheader-extra-headers-prefix"},
-    {"requestheader-group-headers"},
-    {"requestheader-uid-headers"},
-    {"requestheader-username-headers"},
-    {"runtime-config"},
     {"runtime-config-emulation-forward-compatible", kBoolean},
     {"service-account-extend-token-expiration", kBoolean},
     {"service-account-jwks-uri"},

@@ -7,6 +7,7 @@
 #include "assets.hpp"
 #include "etcd.hpp"
 #include "ineffective_flags.hpp"
+#include "runtime_config.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -27,6 +28,9 @@ struct ApiFlags {
   std::vector<std::string> issuers;
   std::vector<std::string> verification_key_files;
   std::vector<api::GateSettings> gates;
+  std::vector<std::string> runtime_config;
+  std::vector<std::string> only_plugins;
+  bool anonymous = true;
   std::optional<int> max_reads;
   std::optional<int> max_writes;
   std::optional<int> watch_seconds;
@@ -103,6 +107,11 @@ void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
         api::parse_gate_settings);
   f.add("emulated-version", &o.release.release, "VERSION", emulated_version_help(),
         api::parse_release);
+  f.add("runtime-config", &a.runtime_config, "API=BOOL,...",
+        "built-in APIs to enable or disable; alpha and beta ones cannot be enabled");
+  f.add("anonymous-auth", &a.anonymous, "",
+        "authorize requests without credentials as system:anonymous (default true)");
+  f.add("admission-control", &a.only_plugins, "NAME,...", "the only admission plugins to enable");
   f.add("version", &a.version, "", "print the version and exit");
   o.access.add_flags(f);
 }
@@ -159,6 +168,19 @@ void use_upstream_defaults(const cmdutil::Flags& flags, server::AccessOptions& o
   if (o.settings.audit.log_path.empty()) o.settings.audit.log_path = "none";
 }
 
+Result<void> enable_only(const std::vector<std::string>& plugins, server::AccessOptions& o) {
+  if (plugins.empty()) return {};
+  if (!o.enabled_admission.empty() || !o.disabled_admission.empty()) {
+    return bad_request(
+        "--admission-control excludes --enable-admission-plugins and --disable-admission-plugins");
+  }
+  o.enabled_admission = plugins;
+  o.disabled_admission = registry::admission_plugin_names();
+  std::erase_if(o.disabled_admission,
+                [&](const std::string& name) { return std::ranges::count(plugins, name) > 0; });
+  return {};
+}
+
 Result<void> choose_store(const ApiFlags& a, server::ServerOptions& o) {
   if (a.etcd_servers.endpoints.empty()) return bad_request("--etcd-servers must be specified");
   const std::string first = a.etcd_servers.endpoints.front();
@@ -194,13 +216,16 @@ Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   line.allow_empty_values();
   SKIFF_CHECK(line.parse("skiff envtest's kube-apiserver\n"));
   SKIFF_CHECK(choose_release(a, o.release));
+  SKIFF_CHECK(membership::assume_release(o.release));
   if (a.version) {
-    SKIFF_CHECK(membership::assume_release(o.release));
     print_out("Kubernetes {}\n", daemon::kubernetes_version());
     return 0;
   }
   ineffective.warn();
+  SKIFF_CHECK(enable_only(a.only_plugins, o.access));
   use_upstream_defaults(line, o.access);
+  o.access.settings.authentication.anonymous = a.anonymous;
+  SKIFF_TRY(o.api.is_disabled, disabled_by_runtime_config(a.runtime_config));
   SKIFF_CHECK(choose_credentials(a, o));
   SKIFF_CHECK(choose_store(a, o));
   if (a.advertise_address && !a.advertise_address->unspecified())

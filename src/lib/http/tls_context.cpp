@@ -167,6 +167,11 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
     self->trusted_ = cas;
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   }
+  if (!options.other_client_ca_pem.empty()) {
+    SKIFF_TRY(const auto others, read_certificates(options.other_client_ca_pem));
+    for (const X509Ptr& ca : others) SSL_CTX_add_client_CA(context, ca.get());
+    self->reports_chains_ = true;
+  }
   SKIFF_CHECK(self->add_names(options));
   return std::shared_ptr<const TlsContext>(std::move(self));
 }
@@ -215,6 +220,7 @@ SslPtr TlsContext::server_session(WallTime now) const {
   SslPtr ssl(SSL_new(context_));
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_accept_state(ssl.get());
+  if (reports_chains_) request_any_certificate(*ssl);
   if (trusted_) expect_peer(*ssl, trusted_, {check_time(now), pki::Purpose::client});
   return ssl;
 }
@@ -238,6 +244,7 @@ void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info)
   if (!certificate_requests_.empty()) return describe_requested_certificate(ssl, info);
   X509* peer = SSL_get0_peer_certificate(&ssl);
   if (peer == nullptr) return;
+  if (reports_chains_) info.unverified_chain_pem = client_chain_pem(ssl);
   std::optional<std::string> failure = verification_failure(ssl);
   ClientCertificate certificate = client_certificate(peer);
   // A resumed session carries the verification result of its first handshake, but the certificate

@@ -69,6 +69,7 @@ class TlsContext {
   std::map<std::string, std::shared_ptr<const CaNames>, std::less<>> certificate_requests_;
   std::shared_ptr<SessionCache> sessions_;  // of a client
   WallTime not_before_{};                   // our own certificate's start
+  bool reports_chains_ = false;             // see TlsServerOptions::other_client_ca_pem
   std::string expected_name_;
   std::shared_ptr<const pki::TrustStore> trusted_;  // null if peers are not verified
 };

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/config.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/trust_store.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/daemon/settings.hpp"
 
@@ -66,6 +67,27 @@ void add_authentication_flags(cmdutil::Flags& f, apiserver::AuthenticationSettin
   f.add("authentication-token-webhook-cache-ttl", &o.webhook_cache_ttl, "DURATION",
         "how long to cache responses of the authentication webhook (default {})",
         daemon::empty_means(o.webhook_cache_ttl, cmdutil::parse_duration));
+}
+
+void add_request_header_flags(cmdutil::Flags& f, std::string& ca_file,
+                              apiserver::RequestHeaderSettings& o) {
+  f.add("requestheader-client-ca-file", &ca_file, "FILE",
+        "CA bundle that verifies an authenticating proxy, which may then name any user");
+  f.add("requestheader-allowed-names", &o.allowed_names, "NAME,...",
+        "common names that the proxy's certificate may have (default: any)");
+  f.add("requestheader-username-headers", &o.username_headers, "HEADER,...",
+        "headers in which the proxy names the user");
+  f.add("requestheader-uid-headers", &o.uid_headers, "HEADER,...", "headers with the user's UID");
+  f.add("requestheader-group-headers", &o.group_headers, "HEADER,...",
+        "headers with the user's groups");
+  f.add("requestheader-extra-headers-prefix", &o.extra_prefixes, "PREFIX,...",
+        "prefixes of the headers with the user's extra attributes");
+}
+
+Result<std::string> read_ca_bundle(const std::string& path) {
+  SKIFF_TRY(std::string pem, files::read(path));
+  SKIFF_CHECK(pki::TrustStore().add_pem(pem, pki::TrustStore::IfInvalid::fail));
+  return pem;
 }
 
 void add_authorization_flags(cmdutil::Flags& f, apiserver::AuthorizationSettings& o) {
@@ -185,6 +207,7 @@ void AccessOptions::add_flags(cmdutil::Flags& f) {
   f.add("token-auth-file", &token_file, "FILE",
         "static token file with one user per line: TOKEN,NAME,UID,\"GROUP,...\"");
   add_authentication_flags(f, settings.authentication);
+  add_request_header_flags(f, request_header_ca, settings.authentication.request_header);
   add_authorization_flags(f, settings.authorization);
 }
 
@@ -203,6 +226,10 @@ Result<void> AccessOptions::complete(const std::string& data_dir) {
 Result<void> AccessOptions::load_files() {
   SKIFF_TRY(settings.authentication.jwt, oidc_entry(oidc));
   SKIFF_CHECK(add_token_file(token_file, static_tokens));
+  if (!request_header_ca.empty()) {
+    SKIFF_TRY(settings.authentication.request_header.ca_pem,
+              annotate(read_ca_bundle(request_header_ca), "--requestheader-client-ca-file"));
+  }
   SKIFF_TRY(admission, read_admission());
   return {};
 }

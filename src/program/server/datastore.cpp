@@ -93,7 +93,7 @@ Result<void> Datastore::listen() {
   http::ServerOptions o;
   o.address = node_.bind_address.to_string();
   o.port = node_.https_port;
-  o.tls = api_tls(identity);
+  o.tls = api_tls(identity, access_);
   o.format_rejection = apiserver::ApiServer::format_rejection;
   o.name = "apiserver";
   SKIFF_TRY(http::ConnectionThreads threads, connection_threads());

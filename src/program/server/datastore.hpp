@@ -6,6 +6,7 @@
 #include "skiff/program/daemon/exit_stack.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/membership.hpp"
+#include "skiff/program/server/access_options.hpp"
 #include "skiff/program/server/mux.hpp"
 
 namespace skiff::server {
@@ -15,8 +16,8 @@ class Datastore {
  public:
   // All options outlive this.
   Datastore(Env env, const daemon::NodeOptions& node, const membership::Options& options,
-            const membership::CertificateOptions& certificates)
-      : env_(env), node_(node), options_(options), certificates_(certificates) {}
+            const membership::CertificateOptions& certificates, const AccessOptions& access)
+      : env_(env), node_(node), options_(options), certificates_(certificates), access_(access) {}
 
   // Reads the user's root keys, if there are any. Writes nothing. Blocks.
   Result<void> read_own_keys();
@@ -45,6 +46,7 @@ class Datastore {
   const daemon::NodeOptions& node_;
   const membership::Options& options_;
   const membership::CertificateOptions& certificates_;
+  const AccessOptions& access_;
 };
 
 }  // namespace skiff::server

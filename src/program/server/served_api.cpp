@@ -144,6 +144,7 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   registry::Options settings = registry_options_of(options.node);
   settings.admission = options.access.admission;
   settings.tokens = &tokens;
+  if (options.api.is_disabled) settings.is_disabled = options.api.is_disabled;
   settings.event_ttl = options.api.event_ttl.value_or(settings.event_ttl);
   auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
   auto& tasks = exits.make<TaskGroup>(api_env.executor);
@@ -189,7 +190,8 @@ registry::Options registry_options_of(const daemon::NodeOptions& options) {
   if (const auto address = options.advertised_ip()) o.advertise_address = address->to_string();
   o.advertise_port = options.https_port;
   o.local_path_class = !options.disabled("local-storage");
-  if (options.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
+  if (options.disabled("metrics-server"))
+    o.is_disabled = [](const api::Resource& r) { return r.group == "metrics.k8s.io"; };
   for (const auto& feature : options.features) feature->extend_registry(o.extensions);
   return o;
 }

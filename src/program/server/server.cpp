@@ -357,7 +357,7 @@ class Server {
         log::error("server", "failed to load the renewed certificate",
                    {{"component", component}, {"error", ok.error()}});
     };
-    log_failure("API server", datastore_.https->set_tls(api_tls(fresh)));
+    log_failure("API server", datastore_.https->set_tls(api_tls(fresh, options_.access)));
     api->set_kubelet_tls(kubelet_client_tls(fresh));
     log_failure("the kubeconfig", write_kubeconfigs());
     api->set_front_proxy(joining::tls_identity(fresh.front_proxy));
@@ -442,7 +442,7 @@ class Server {
   std::optional<asio::signal_set> stop_signals_, reload_signals_;
   bool stop_requested_ = false;
   int exit_code_ = 0;  // after a requested stop
-  Datastore datastore_{env_, node_, options_.membership, options_.certificates};
+  Datastore datastore_{env_, node_, options_.membership, options_.certificates, options_.access};
   daemon::ExitStack exits_;             // owns all other components
   FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
 };

@@ -111,6 +111,30 @@ def test_a_denial_keeps_its_code_and_reason(admin, intercept, status, code, reas
     assert (body["code"], body.get("reason"), body.get("details")) == (code, reason, None)
 
 
+def test_a_denial_keeps_its_details(admin, intercept):
+    details = {"name": "n", "retryAfterSeconds": 7, "causes": [{"reason": "R", "message": "m", "field": "f"}]}
+    intercept(lambda _: {"allowed": False, "status": {"code": 429, "details": details}})
+    response = admin.request("POST", admin.path("cm"), marked("ConfigMap", "denied"))
+    assert (response.status, response.headers["Retry-After"], response.body["details"]) == (429, "7", details)
+
+
+def test_a_call_is_repeated_only_after_retry_after(admin, intercept, hooks):
+    intercept(lambda _: None, resource="configmaps")
+    hooks.failures += [(429, {"Retry-After": "0"}), (503, {"Retry-After": "0"})]
+    admin.create(marked("ConfigMap", "repeated"))
+    assert len(hooks.calls) == 3
+    hooks.failures += [(503, {})]
+    admin.expect(500, "POST", admin.path("cm"), marked("ConfigMap", "failed"))
+
+
+def test_calls_are_counted(admin, intercept):
+    intercept(lambda _: {"allowed": False, "status": {"code": 417}}, "Validating")
+    admin.expect(417, "POST", admin.path("cm"), marked("ConfigMap", "denied"))
+    counted = [line for line in admin.text("/metrics").splitlines() if 'code="417"' in line and "admission" in line]
+    names = {line.partition("{")[0] for line in counted if line.endswith(" 1")}
+    assert names == {"apiserver_admission_webhook_rejection_count", "apiserver_admission_webhook_request_total"}
+
+
 @pytest.mark.parametrize("kind", ["Mutating", "Validating"])
 def test_a_patch_type_needs_a_patch(admin, intercept, kind):
     intercept(lambda _: {"patchType": "JSONPatch"}, kind)

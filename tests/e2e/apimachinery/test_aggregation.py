@@ -102,6 +102,17 @@ def test_its_kinds_are_like_all_others(server, harbor):
     assert user == "system:admin" and "system:masters" in groups
 
 
+@pytest.mark.isolated
+def test_openapi_v2_stands_in_for_v3(server, harbor):
+    harbor.has_openapi_v3 = False
+    server.api.patch("apiservice", NAME, {"spec": {"versionPriority": 11}})  # its documents are read again
+    url = server.api.expect(200, "GET", "/openapi/v3")["paths"][BASE[1:]]["serverRelativeURL"]
+    listing = server.api.expect(200, "GET", url)["paths"][BASE + "/namespaces/{namespace}/ships"]["get"]
+    content = {"application/json": {"schema": {"$ref": "#/components/schemas/" + SCHEMA}}}
+    assert listing["responses"]["200"] == {"description": "OK", "content": content}
+    assert "Where she comes from" in server.kubectl("explain", "ship.spec.flag").stdout
+
+
 def test_a_token_is_not_forwarded(api, harbor):
     token = api.token("default")
     api.as_user(token).expect(200, "GET", BASE)

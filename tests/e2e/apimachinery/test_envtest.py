@@ -13,7 +13,7 @@ import sandbox
 from api import ALL, Api, tls_context
 from common import SKIFF, TIMEOUT, http_get, run, wait_for
 from extensions import crd, establish
-from manifests import busybox_pod, deployment, manifest
+from manifests import binding, busybox_pod, deployment, manifest
 from x509 import key_pair, new_certificate, signing_request
 
 ETCD = "http://127.0.0.1:2379"
@@ -62,7 +62,7 @@ def kube_apiserver(home, *flags):
         "--bind-address=127.0.0.1",
         f"--cert-dir={home}",
         f"--client-ca-file={home}/client-ca.crt",
-        "--disable-admission-plugins=ServiceAccount",
+        *["--disable-admission-plugins=ServiceAccount"] * ("--admission-control" not in str(flags)),
         f"--etcd-servers={ETCD}",
         "--secure-port=6443",
         "--service-account-issuer=https://127.0.0.1:6443/",
@@ -138,6 +138,33 @@ def test_it_has_the_defaults_of_kube_apiserver(home, etcd):
         node = api.impersonating("system:node:a", "system:nodes", "system:masters")
         node.expect(403, "POST", "/api/v1/nodes", manifest("Node", "c"))
     assert not list(home.glob("**/audit.log"))
+
+
+def test_apis_and_plugins_can_be_switched_off(home, etcd):
+    apis = "api/all=false,apps/v1,apps/v1/daemonsets=false", "batch/v1=true,resource.k8s.io/v1beta1=true"
+    with kube_apiserver(
+        home, *(f"--runtime-config={entries}" for entries in apis), "--admission-control=AlwaysPullImages"
+    ) as api:
+        groups = {group["name"] for group in api.expect(200, "GET", "/apis")["groups"]}
+        assert {"apps", "batch"} <= groups and not {"resource.k8s.io", "policy"} & groups
+        for resource, status in ("deployments", 200), ("daemonsets", 404):
+            api.expect(status, "GET", "/apis/apps/v1/" + resource)
+        spec = api.create(busybox_pod("p"))["spec"]
+        assert spec["containers"][0]["imagePullPolicy"] == "Always" and "tolerations" not in spec
+    log = (home / "log").read_text()
+    assert "disabling v1 has no effect" in log and "--runtime-config resource.k8s.io/v1beta1 has no effect" in log
+    assert "batch" not in log
+
+
+def test_anonymous_requests_are_authorized(home, etcd):
+    with kube_apiserver(home) as api:
+        api.as_user().expect(403, "GET", "/api/v1/secrets")
+        api.create(binding("all", "cluster-admin", "system:anonymous"))
+        api.as_user().expect(200, "GET", "/api/v1/secrets")
+        api.as_user("wrong").expect(401, "GET", "/api/v1/secrets")
+    for flag in "--anonymous-auth=false", "--authorization-mode=AlwaysAllow":
+        with kube_apiserver(home, flag) as api:
+            api.as_user().expect(401, "GET", "/api/v1/secrets")
 
 
 def test_it_is_only_an_api_server_and_its_state_outlives_it(home, etcd):

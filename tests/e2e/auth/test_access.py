@@ -7,10 +7,10 @@ import pytest
 
 from api import Api, objects
 from common import run, text_of, wait_for
-from extensions import Webhook
+from extensions import Webhook, admission_rule, bound_policy
 from manifests import manifest
 from nodes import Server
-from x509 import issue, key_pair, openssl
+from x509 import issue, key_pair, new_certificate, openssl
 
 WHOAMI = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 AUDIT_POLICY = """
@@ -43,6 +43,8 @@ def provider():
     def respond(path, review):
         if review:
             return {**review, "status": verdict(review)}
+        if path.startswith("/groups/"):
+            return id_token(provider, aud=path.removeprefix("/groups/"), groups=["far"]).encode()
         if path.endswith("openid-configuration"):
             return {"issuer": provider.url, "jwks_uri": provider.url + "/keys"}
         return {"keys": [{"kty": "RSA", "use": "sig", "kid": "one", "alg": "RS256", "e": "AQAB", "n": b64(modulus)}]}
@@ -118,6 +120,81 @@ def test_oidc_tokens_authenticate(api_server, api, provider):
         api.as_user(bad).expect(401, "POST", WHOAMI, {})
 
 
+def test_groups_may_be_a_distributed_claim(api, provider):
+    def holder(**sources):
+        sources = {name: {"endpoint": provider.url + path, "access_token": "t"} for name, path in sources.items()}
+        return api.as_user(id_token(provider, _claim_names={"groups": "a"}, _claim_sources=sources))
+
+    assert "far" in holder(a="/groups/kubernetes").expect(201, "POST", WHOAMI, {})["status"]["userInfo"]["groups"]
+    for refused in holder(a="/groups/other"), holder(a="/keys"), holder(b="/groups/kubernetes"):
+        refused.expect(401, "POST", WHOAMI, {})
+
+
+@pytest.mark.isolated
+def test_a_proxy_names_users_in_headers(api_server, api):
+    files = api_server.files
+    ca, cluster_ca = new_certificate(files / "proxy-ca", "/CN=proxies"), api_server.data / "pki/ca"
+    api_server.restart(
+        f"--requestheader-client-ca-file={ca}.crt",
+        "--requestheader-allowed-names=proxy",
+        "--requestheader-username-headers=X-Other,X-User",
+        "--requestheader-uid-headers=X-Uid",
+        "--requestheader-group-headers=X-Group",
+        "--requestheader-extra-headers-prefix=X-Extra-",
+    )
+    headers = {"X-User": "ida", "X-Uid": "5", "X-Group": "dev", "X-Extra-A.org%2Fb": "c"}
+
+    def holder(signer, subject):
+        return api.as_user(**key_pair(issue(signer, files / "holder", subject)))
+
+    proxy = holder(ca, "/CN=proxy/O=system:masters")
+    user = proxy.expect(201, "POST", WHOAMI, {}, headers)["status"]["userInfo"]
+    assert user == {
+        "username": "ida",
+        "uid": "5",
+        "groups": ["dev", "system:authenticated"],
+        "extra": {"a.org/b": ["c"]},
+    }
+    proxy.expect(401, "POST", WHOAMI, {})  # its certificate is no user's
+    holder(ca, "/CN=other").expect(401, "POST", WHOAMI, {}, headers)
+    api.as_user().expect(401, "POST", WHOAMI, {}, headers)
+    user = holder(cluster_ca, "/CN=proxy").expect(201, "POST", WHOAMI, {}, headers)["status"]["userInfo"]
+    assert user["username"] == "proxy"
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_configuration_files_are_reloaded(api_server, api, provider):
+    def write(prefix, url, *authorizers, anonymous=True):
+        issuer = {"url": url, "audiences": ["kubernetes"], "certificateAuthority": provider.certificate.read_text()}
+        authentication = {
+            "jwt": [{"issuer": issuer, "claimMappings": {"username": {"claim": "sub", "prefix": prefix}}}],
+            "anonymous": {"enabled": anonymous, "conditions": [{"path": "/api"}] * anonymous},
+        }
+        for kind, fields in ("Authentication", authentication), ("Authorization", {"authorizers": authorizers}):
+            head = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": kind + "Configuration"}
+            yield f"--{kind.lower()}-config={api_server.write(kind, {**head, **fields})}"
+
+    def state():
+        user = api.as_user(id_token(provider))
+        name = user.expect(201, "POST", WHOAMI, {})["status"]["userInfo"]["username"]
+        return name, api.as_user().request("GET", "/api").status, "says the webhook" in user.request("GET", "/x").text
+
+    node, rbac = {"type": "Node", "name": "node"}, {"type": "RBAC", "name": "rbac"}
+    connection = {"type": "KubeConfigFile", "kubeConfigFile": str(api_server.files / "webhook.yaml")}
+    hook = {"timeout": "10s", "subjectAccessReviewVersion": "v1", "failurePolicy": "Deny", "connectionInfo": connection}
+    api_server.restart(*write("a:", provider.url, node, rbac))
+    assert state() == ("a:17", 403, False)
+    api.as_user().expect(401, "GET", "/apis")
+    list(write("b:", provider.url, node, rbac, {"type": "Webhook", "name": "hook", "webhook": hook}))
+    wait_for("the new configuration", lambda: state() == ("b:17", 403, True))
+    list(write("c:", provider.url + "/absent", {"type": "AlwaysAllow", "name": "all"}))
+    wait_for("both refusals", lambda: text_of(api_server.log).count("failed to reload") == 2)
+    list(write("c:", provider.url, anonymous=False))
+    wait_for("two more", lambda: text_of(api_server.log).count("failed to reload") == 4)
+    assert state() == ("b:17", 403, True)
+
+
 def test_webhooks_are_called(api_server, api):
     olga = api.as_user("opaque")
     olga.list("nodes")
@@ -135,6 +212,18 @@ def test_a_webhook_decides_on_audiences(api, provider):
         spec = {"token": token, "audiences": ["vault", "other"]}
         assert api.expect(201, "POST", api.path("tokenreviews"), {"spec": spec})["status"].get("audiences") == audiences
         assert spec in [review["spec"] for review in provider.requests if review]
+
+
+def test_cel_sees_the_reason_and_the_error_of_a_decision(api):
+    check = "authorizer.serviceAccount('a', 'b').group('').resource('%s').check('get')"
+    expressions = (
+        f"{check % 'pods'}.reason() == 'says the webhook' && !{check % 'pods'}.errored()",
+        f"{check % 'leases'}.errored() && {check % 'leases'}.error().contains('allows and denies')",
+    )
+    validations = [{"expression": f"!({' && '.join(expressions)})", "message": "both are known"}]
+    api.create(*bound_policy("reasons", admission_rule("podtemplates"), validations=validations))
+    spec = {"containers": [{"name": "a", "image": "a"}]}
+    assert "both are known" in api.post(api.path("podtemplates"), "a", 422, template={"spec": spec})["message"]
 
 
 def test_a_failure_of_the_authorization_webhook_is_no_refusal(api, provider):

@@ -111,6 +111,22 @@ def test_impersonation_asks_the_chain(api):
     expect_by_user(api, "GET", CORE + "/secrets", None, headers, alice=200, bob=403)
 
 
+def test_the_chain_does_not_see_which_node_is_associated(api, webhook):
+    api.create(manifest("Node", "n1"), manifest("ServiceAccount", "agent"))
+    token = api.token("agent", boundObjectRef={"apiVersion": "v1", "kind": "Node", "name": "n1"})
+    on_request = {"apiGroups": [""], "resources": ["nodes"], "verbs": ["impersonate-on:associated-node:get"]}
+    on_node = {"apiGroups": ["authentication.k8s.io"], "resources": ["nodes"], "verbs": ["impersonate:associated-node"]}
+    api.create(binding("agent", "agent", f"system:serviceaccount:{api.namespace}:agent"))
+    for names, status in (["n1"], 403), ([], 200):
+        api.apply(
+            manifest("ClusterRole", "agent", RBAC + "/v1", rules=[on_request, {**on_node, "resourceNames": names}])
+        )
+        api.as_user(token).expect(status, "GET", "/api/v1/nodes/n1", None, {"Impersonate-User": "system:node:n1"})
+    specs = [review["spec"] for review in webhook.requests if "impersonate:associated-node" in str(review)]
+    assert specs[-1]["resourceAttributes"]["name"] == "*"
+    assert list(specs[-1]["extra"]) == ["authentication.kubernetes.io/associated-node-keys"]
+
+
 @pytest.mark.parametrize("subresource", ["exec", "attach", "portforward"])
 def test_streams_ask_the_chain(api, subresource):
     expect_by_user(api, "GET", f"{CORE}/pods/absent/{subresource}", alice=404, bob=403, reader=403)

@@ -62,8 +62,12 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
         self.server.requests.append(request)
-        body = json.dumps(self.server.respond(self.path.partition("?")[0], request)).encode()
-        self.send_response(200)
+        status, headers = self.server.failures.pop(0) if self.server.failures else (200, {})
+        response = self.server.respond(self.path.partition("?")[0], request)
+        body = response if isinstance(response, bytes) else json.dumps(response).encode()
+        self.send_response(status)
+        for header in headers.items():
+            self.send_header(*header)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -85,6 +89,7 @@ class Webhook(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.respond, self.requests, self.url = respond, [], f"{scheme}://127.0.0.1:{self.server_port}"
         self.certificate = None
+        self.failures = []  # the status and headers of the next responses
         if scheme == "https":
             stem = stem or new_certificate(
                 sandbox.directory() / "hook", "/CN=hook", "-addext", "subjectAltName=IP:127.0.0.1", key=RSA_KEY

@@ -40,6 +40,7 @@ class SampleApiServer:
     def __init__(self, address, certificate, key, front_proxy_ca):
         self.ships, self.watchers, self.requests, self.events = {}, [], [], []
         self.revision, self.lock, self.stopped = 1, threading.Lock(), False
+        self.has_openapi_v3 = True
         harbor = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -102,7 +103,7 @@ class SampleApiServer:
                             "resources": [RESOURCE],
                         },
                     )
-                if path == "/openapi/v3":
+                if path == "/openapi/v3" and harbor.has_openapi_v3:
                     version = self.schema_hash()
                     return self.respond(
                         200, {"paths": {BASE[1:]: {"serverRelativeURL": f"/openapi/v3{BASE}?hash={version}"}}}
@@ -112,7 +113,7 @@ class SampleApiServer:
                     "x-kubernetes-group-version-kind": {"group": GROUP, "version": VERSION, "kind": "Ship"},
                     "responses": {},
                 }
-                if path == f"/openapi/v3{BASE}":
+                if path == f"/openapi/v3{BASE}" and harbor.has_openapi_v3:
                     return self.respond(
                         200,
                         {
@@ -123,12 +124,16 @@ class SampleApiServer:
                         },
                     )
                 if path == "/openapi/v2":
+                    operation["produces"] = ["application/json"]
+                    operation["responses"] = {
+                        "200": {"description": "OK", "schema": {"$ref": "#/definitions/" + SCHEMA}}
+                    }
                     return self.respond(
                         200,
                         {
                             "swagger": "2.0",
                             "info": {"title": "harbor", "version": "1"},
-                            "paths": {BASE + "/": {}},
+                            "paths": {BASE + "/": {}, f"{BASE}/namespaces/{{namespace}}/ships": {"get": operation}},
                             "definitions": {SCHEMA: self.schema()},
                         },
                     )

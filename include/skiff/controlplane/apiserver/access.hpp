@@ -26,7 +26,21 @@ struct AuditSettings {
   std::string webhook_config;  // kubeconfig of the audit webhook
 };
 
+// An authenticating proxy, which presents a client certificate and names the user in headers.
+struct RequestHeaderSettings {
+  std::string ca_pem;                      // signs the proxy's certificate; "": there is no proxy
+  std::vector<std::string> allowed_names;  // common names of that certificate; empty: any
+  std::vector<std::string> username_headers;
+  std::vector<std::string> uid_headers;
+  std::vector<std::string> group_headers;
+  std::vector<std::string> extra_prefixes;
+};
+
 struct AuthenticationSettings {
+  // Whether a request without credentials is authorized as system:anonymous, instead of getting
+  // 401. The field `anonymous` of `config_file` takes precedence.
+  bool anonymous = false;
+  RequestHeaderSettings request_header;
   std::string config_file;  // apiserver.config.k8s.io AuthenticationConfiguration
   // An additional entry for the file's `jwt` list (null for none), and its signing algorithms.
   api::Value jwt;
@@ -59,7 +73,8 @@ class Access {
 
   // Call once, before the first request, with the settings that make() had. Blocks.
   Result<void> open_audit_log(const AuditSettings& settings);
-  // Spawns the background tasks. `group` must be joined before this object is destroyed.
+  // Spawns the background tasks, which also apply changes of the two `config_file`s. `group`
+  // must be joined before this object is destroyed.
   void start(TaskGroup& group);
 
   struct State;  // internal to the API server

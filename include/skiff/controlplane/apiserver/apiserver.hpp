@@ -16,7 +16,7 @@
 // features add (extensions.hpp).
 //
 // A client presents a certificate (CN = user, O = groups) or a bearer token; a bad credential gets
-// 401. Without one, only /healthz, /livez, /readyz and /version are served. Members of
+// 401. Without one, only /healthz, /livez, /readyz and /version are served by default. Members of
 // system:masters may do everything, and all others what the authorizer chain allows.
 #pragma once
 

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <set>
 #include <string>
@@ -20,9 +21,11 @@ inline constexpr std::string_view kCrdKeys = "/apiextensions.k8s.io/customresour
 
 class Catalog {
  public:
-  // The built-in kinds of `disabled_groups` are not served.
-  explicit Catalog(store::Store& store, std::set<std::string, std::less<>> disabled_groups = {})
-      : store_(store), disabled_groups_(std::move(disabled_groups)) {}
+  // Selects built-in kinds. Null selects none.
+  using Filter = std::function<bool(const api::Resource&)>;
+
+  explicit Catalog(store::Store& store, Filter is_disabled = nullptr)
+      : store_(store), is_disabled_(std::move(is_disabled)) {}
 
   // Looks up a served version. Returns an empty pointer if there is none.
   api::ResourcePtr find(std::string_view group, std::string_view version, std::string_view plural);
@@ -50,7 +53,7 @@ class Catalog {
   api::ResourcePtr first_custom(Match match);
 
   store::Store& store_;
-  std::set<std::string, std::less<>> disabled_groups_;
+  Filter is_disabled_;
   store::Mirror mirror_{store_, kCrdKeys};
   std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
   std::uint64_t generation_ = 1;

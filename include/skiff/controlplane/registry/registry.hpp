@@ -210,7 +210,7 @@ struct Options {
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
-  std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  Catalog::Filter is_disabled;                         // the built-in kinds that are not served
   bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };

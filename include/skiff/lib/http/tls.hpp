@@ -28,6 +28,9 @@ struct TlsServerOptions {
   // ConnectionInfo::client_certificate. As in kube-apiserver, clients with a missing or untrusted
   // one are accepted as anonymous, and the handler decides what they may do.
   std::string client_ca_pem;
+  // Further CAs that the request for a certificate names, but that are not trusted. If set, the
+  // handler gets each client's ConnectionInfo::unverified_chain_pem. Requires `client_ca_pem`.
+  std::string other_client_ca_pem;
   // SNI names, as in `by_name`, whose clients are asked for a certificate, and the CAs (PEM) that
   // the request names. The handler must verify ConnectionInfo::unverified_chain_pem itself, because
   // a request's host can differ from the SNI name. Not to be combined with `client_ca_pem`.

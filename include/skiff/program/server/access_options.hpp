@@ -27,6 +27,7 @@ struct OidcOptions {
 struct AccessOptions {
   apiserver::AccessSettings settings;
   OidcOptions oidc;
+  std::string request_header_ca;               // a file
   std::string token_file;                      // see parse_token_file(); "": none
   std::vector<std::string> enabled_admission;  // plugins in addition to the defaults
   std::vector<std::string> disabled_admission;

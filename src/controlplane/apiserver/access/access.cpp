@@ -58,6 +58,8 @@ Result<void> Access::open_audit_log(const AuditSettings& settings) {
 void Access::start(TaskGroup& group) {
   AuditWebhookBackend* webhook = state_->audit ? state_->audit->webhook() : nullptr;
   if (webhook) group.spawn("audit webhook", webhook->run());
+  group.spawn("authentication configuration", follow_authentication_file(state_.get()));
+  group.spawn("authorization configuration", follow_authorization_file(state_.get()));
 }
 
 }  // namespace skiff::apiserver

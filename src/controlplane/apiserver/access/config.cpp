@@ -4,6 +4,7 @@
 #include "access/state.hpp"
 #include "common/user_info.hpp"
 #include "skiff/api/cel_types.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 
@@ -14,6 +15,7 @@ namespace configv1 = api::configv1;
 
 using api::Value;
 using Mode = Authorizer::Mode;
+using Issuers = std::vector<std::shared_ptr<JwtIssuer>>;
 
 constexpr std::size_t kMaxIssuers = 64;
 constexpr std::string_view kConfigGroup = "apiserver.config.k8s.io/";
@@ -27,13 +29,11 @@ Result<api::cel::Program> compile_condition(std::string_view text) {
   return std::move(checked->program);
 }
 
-Result<Value> read_document(const std::string& path, const char* kind) {
-  SKIFF_TRY(const std::string text, files::read(path));
-  auto document = api::parse_yaml(text);
-  if (!document) return annotate(document.error(), path);
-  const api::metav1::TypeMeta type(*document);
+Result<Value> parse_document(std::string_view text, const char* kind) {
+  SKIFF_TRY(Value document, api::parse_yaml(text));
+  const api::metav1::TypeMeta type(document);
   const bool known = type.api_version().starts_with(kConfigGroup) && type.kind() == kind;
-  if (!known) return bad_request(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
+  if (!known) return bad_request(fmt::format("expected a {} of {}v1", kind, kConfigGroup));
   return document;
 }
 
@@ -44,15 +44,71 @@ Result<Duration> parse_duration(const std::string& text) {
   return bad_request("\"" + text + "\" is not a valid duration, such as 30s or 5m");
 }
 
-Result<void> add_issuer(Access::State& state, const Value& entry,
-                        std::vector<std::string> algorithms) {
-  SKIFF_TRY(auto issuer, JwtIssuer::make(state.env, entry, std::move(algorithms)));
-  for (const auto& other : state.issuers) {
-    if (other->url() == issuer->url())
-      return bad_request("issuer " + issuer->url() + " is duplicated");
+struct AnonymousCondition {
+  std::string path;
+  void json_fields(api::JsonFields& f) { f("path", path); }
+};
+
+struct AnonymousConfig {
+  bool enabled = false;
+  std::vector<AnonymousCondition> conditions;
+  void json_fields(api::JsonFields& f) {
+    f("enabled", enabled);
+    f("conditions", conditions);
   }
-  state.issuers.push_back(std::move(issuer));
-  return {};
+};
+
+Result<AnonymousAccess> parse_anonymous(const Value& document) {
+  SKIFF_TRY(const auto config, api::decode_record<AnonymousConfig>(document));
+  // A misspelled `conditions` would open every path.
+  for (const api::Member& m : document.members()) {
+    if (m.name != "enabled" && m.name != "conditions")
+      return bad_request(fmt::format("unknown field {}", std::string_view(m.name)));
+  }
+  if (!config.enabled && !config.conditions.empty())
+    return bad_request("enabled must be true if there are conditions");
+  AnonymousAccess out{config.enabled};
+  for (const AnonymousCondition& condition : config.conditions) out.paths.push_back(condition.path);
+  return out;
+}
+
+struct AuthenticationConfig {
+  Issuers issuers;
+  std::optional<AnonymousAccess> anonymous;
+};
+
+Result<AuthenticationConfig> parse_authentication(Env env, std::string_view text) {
+  SKIFF_TRY(const Value document, parse_document(text, "AuthenticationConfiguration"));
+  const configv1::AuthenticationConfiguration config(document);
+  const Value& entries = config.jwt().json();
+  if (entries.size() > kMaxIssuers) return bad_request("more than 64 issuers");
+  AuthenticationConfig out;
+  if (config.has_anonymous()) {
+    SKIFF_TRY(out.anonymous, annotate(parse_anonymous(config.anonymous()), "anonymous"));
+  }
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    auto issuer = JwtIssuer::make(
+        env, entries[i],
+        {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"});
+    if (!issuer) return annotate(issuer.error(), fmt::format("jwt[{}]", i));
+    if (std::ranges::count(out.issuers, (*issuer)->url(), &JwtIssuer::url) > 0)
+      return bad_request("issuer " + (*issuer)->url() + " is duplicated");
+    out.issuers.push_back(std::move(*issuer));
+  }
+  return out;
+}
+
+Task<Result<void>> reload_authentication(Access::State* state, std::string text) {
+  SKIFF_CO_TRY(AuthenticationConfig next, parse_authentication(state->env, text));
+  SKIFF_CO_TRY(const AuthenticationConfig current,
+               parse_authentication(state->env, state->authentication_file.text));
+  if (next.anonymous != current.anonymous)
+    co_return bad_request("anonymous: a change needs a restart");
+  // Otherwise a wrong address or CA would lock out the users of a working configuration.
+  for (const auto& issuer : next.issuers) SKIFF_CO_CHECK(co_await issuer->fetch_keys());
+  state->issuers = std::move(next.issuers);
+  state->token_cache = {};
+  co_return Result<void>();
 }
 
 Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration authorizer) {
@@ -96,42 +152,134 @@ Result<Mode> builtin_mode(const std::string& type) {
                      "\" is not supported: use Node, RBAC, Webhook, AlwaysAllow or AlwaysDeny");
 }
 
-Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
-                               AccessWebhookOptions options) {
-  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(state->env, kubeconfig));
-  auto webhook = std::make_shared<AccessWebhook>(state->env, std::move(access), std::move(options));
-  state->authorizers.push_back({Mode::webhook, std::move(webhook)});
+Task<Result<Authorizer::Member>> webhook_member(Env env, std::string kubeconfig,
+                                                AccessWebhookOptions options) {
+  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, kubeconfig));
+  auto webhook = std::make_shared<AccessWebhook>(env, std::move(access), std::move(options));
+  co_return Authorizer::Member{Mode::webhook, std::move(webhook)};
+}
+
+Task<Result<Authorizer::Members>> authorizers_of_flags(Env env, AuthorizationSettings settings) {
+  Authorizer::Members out;
+  for (const std::string& mode : settings.modes) {
+    if (mode != "Webhook") {
+      SKIFF_CO_TRY(const Mode builtin, builtin_mode(mode));
+      out.push_back({builtin, nullptr});
+      continue;
+    }
+    AccessWebhookOptions options;
+    options.name = "default";
+    options.version = settings.webhook_version;
+    options.authorized_ttl = settings.webhook_authorized_ttl;
+    options.unauthorized_ttl = settings.webhook_unauthorized_ttl;
+    auto member = co_await webhook_member(env, settings.webhook_config, std::move(options));
+    if (!member) co_return annotate(member.error(), "--authorization-webhook-config-file");
+    out.push_back(std::move(*member));
+  }
+  if (out.empty()) co_return bad_request("--authorization-mode: no authorizers");
+  co_return out;
+}
+
+Task<Result<Authorizer::Members>> authorizers_of_file(Env env, std::string text) {
+  SKIFF_CO_TRY(const Value document, parse_document(text, "AuthorizationConfiguration"));
+  Authorizer::Members out;
+  for (const auto authorizer : configv1::AuthorizationConfiguration(document).authorizers()) {
+    if (authorizer.type() != configv1::AuthorizerType::kWebhook) {
+      SKIFF_CO_TRY(const Mode builtin, builtin_mode(authorizer.type().str()));
+      out.push_back({builtin, nullptr});
+      continue;
+    }
+    const auto connection = authorizer.webhook().connection_info();
+    if (connection.type() != configv1::WebhookConnectionType::kKubeConfigFile)
+      co_return bad_request("connectionInfo.type: only KubeConfigFile is supported");
+    SKIFF_CO_TRY(auto options, webhook_options(authorizer));
+    std::string kubeconfig = connection.kube_config_file();
+    SKIFF_CO_TRY(auto member,
+                 co_await webhook_member(env, std::move(kubeconfig), std::move(options)));
+    out.push_back(std::move(member));
+  }
+  if (out.empty()) co_return bad_request("no authorizers");
+  co_return out;
+}
+
+std::set<Mode> builtin_modes(const Authorizer::Members& members) {
+  std::set<Mode> out;
+  for (const Authorizer::Member& member : members) out.insert(member.mode);
+  out.erase(Mode::webhook);
+  return out;
+}
+
+Task<Result<void>> reload_authorization(Access::State* state, std::string text) {
+  SKIFF_CO_TRY(auto next, co_await authorizers_of_file(state->env, std::move(text)));
+  // This also refuses most files that are read while they are half written.
+  if (builtin_modes(next) != builtin_modes(*state->authorizers))
+    co_return bad_request("only webhooks can be added or removed without a restart");
+  state->authorizers = std::make_shared<const Authorizer::Members>(std::move(next));
   co_return Result<void>();
+}
+
+using Reload = Task<Result<void>> (*)(Access::State*, std::string text);
+
+// Polls, because the file may be replaced through any symlink in its path. A change must be seen
+// twice, so that a file is not applied while it is being written.
+Task<void> follow_file(Access::State* state, ConfigFile* file, Reload reload) {
+  constexpr Duration kPollInterval = 2s, kRetryInterval = 1min;
+  std::string seen = file->text, refused;
+  TimePoint retry_at{};
+  while (!file->path.empty()) {
+    co_await state->env.clock->sleep_for(kPollInterval);
+    const Result<std::string> read = files::read(file->path);
+    const std::string text = read ? *read : "";
+    if (std::exchange(seen, text) != text || text == file->text) continue;
+    if (text == refused && state->env.clock->now() < retry_at) continue;
+    Result<void> done;
+    if (read) {
+      done = co_await reload(state, text);
+    } else {
+      done = read.error();
+    }
+    if (done) {
+      file->text = text;
+      log::info("apiserver", "reloaded a configuration file", {{"file", file->path}});
+      continue;
+    }
+    refused = text;
+    retry_at = state->env.clock->now() + kRetryInterval;
+    log::error("apiserver", "failed to reload a configuration file; the previous one still applies",
+               {{"file", file->path}, {"error", done.error()}});
+  }
 }
 
 }  // namespace
 
+Task<void> follow_authentication_file(Access::State* state) {
+  return follow_file(state, &state->authentication_file, reload_authentication);
+}
+
+Task<void> follow_authorization_file(Access::State* state) {
+  return follow_file(state, &state->authorization_file, reload_authorization);
+}
+
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings) {
+  state->anonymous.enabled = settings.anonymous;
+  if (!settings.request_header.ca_pem.empty())
+    state->request_header.emplace(*state->env.clock, settings.request_header);
   if (!settings.jwt.is_null()) {
-    SKIFF_CO_CHECK(annotate(add_issuer(*state, settings.jwt, settings.algorithms), "--oidc-..."));
-  }
-  if (!settings.config_file.empty()) {
-    if (!settings.jwt.is_null()) {
+    if (!settings.config_file.empty()) {
       co_return bad_request("--authentication-config and --oidc-... flags are mutually exclusive");
     }
-    SKIFF_CO_TRY(const Value document,
-                 read_document(settings.config_file, "AuthenticationConfiguration"));
-    const configv1::AuthenticationConfiguration config(document);
-    const Value& entries = config.jwt().json();
-    if (entries.size() > kMaxIssuers) co_return bad_request("more than 64 issuers");
-    if (config.has_anonymous()) {
-      co_return bad_request(
-          settings.config_file +
-          ": anonymous is not supported: only /healthz, /livez, /readyz and /version "
-          "are served without credentials");
-    }
-    for (std::size_t i = 0; i < entries.size(); ++i) {
-      const auto added = add_issuer(
-          *state, entries[i],
-          {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"});
-      if (added) continue;
-      co_return annotate(added.error(), fmt::format("{}: jwt[{}]", settings.config_file, i));
-    }
+    SKIFF_CO_TRY(
+        auto issuer,
+        annotate(JwtIssuer::make(state->env, settings.jwt, settings.algorithms), "--oidc-..."));
+    state->issuers.push_back(std::move(issuer));
+  }
+  if (!settings.config_file.empty()) {
+    ConfigFile& file = state->authentication_file;
+    file.path = settings.config_file;
+    SKIFF_CO_TRY(file.text, files::read(file.path));
+    SKIFF_CO_TRY(auto config, annotate(parse_authentication(state->env, file.text), file.path));
+    state->issuers = std::move(config.issuers);
+    state->anonymous = config.anonymous.value_or(state->anonymous);
   }
   if (settings.webhook_config.empty()) co_return Result<void>();
   auto access = co_await client::load_kubeconfig(state->env, settings.webhook_config);
@@ -142,44 +290,18 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
 }
 
 Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings) {
+  Result<Authorizer::Members> members = Authorizer::Members();
   if (settings.config_file.empty()) {
-    for (const std::string& mode : settings.modes) {
-      if (mode != "Webhook") {
-        SKIFF_CO_TRY(const Mode builtin, builtin_mode(mode));
-        state->authorizers.push_back({builtin, nullptr});
-        continue;
-      }
-      AccessWebhookOptions options;
-      options.name = "default";
-      options.version = settings.webhook_version;
-      options.authorized_ttl = settings.webhook_authorized_ttl;
-      options.unauthorized_ttl = settings.webhook_unauthorized_ttl;
-      const auto added = co_await add_webhook(state, settings.webhook_config, std::move(options));
-      if (!added) co_return annotate(added.error(), "--authorization-webhook-config-file");
-    }
+    members = co_await authorizers_of_flags(state->env, settings);
+    if (!members) co_return members.error();
   } else {
-    SKIFF_CO_TRY(const Value document,
-                 read_document(settings.config_file, "AuthorizationConfiguration"));
-    for (const auto authorizer : configv1::AuthorizationConfiguration(document).authorizers()) {
-      if (authorizer.type() != configv1::AuthorizerType::kWebhook) {
-        SKIFF_CO_TRY(const Mode builtin, builtin_mode(authorizer.type().str()));
-        state->authorizers.push_back({builtin, nullptr});
-        continue;
-      }
-      const auto connection = authorizer.webhook().connection_info();
-      if (connection.type() != configv1::WebhookConnectionType::kKubeConfigFile) {
-        co_return bad_request(settings.config_file +
-                              ": connectionInfo.type: only KubeConfigFile is supported");
-      }
-      SKIFF_CO_TRY(auto options, annotate(webhook_options(authorizer), settings.config_file));
-      std::string kubeconfig = connection.kube_config_file();
-      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(options));
-      if (!added) co_return annotate(added.error(), settings.config_file);
-    }
-    if (state->authorizers.empty())
-      co_return bad_request(settings.config_file + ": no authorizers");
+    ConfigFile& file = state->authorization_file;
+    file.path = settings.config_file;
+    SKIFF_CO_TRY(file.text, files::read(file.path));
+    members = co_await authorizers_of_file(state->env, file.text);
+    if (!members) co_return annotate(members.error(), file.path);
   }
-  if (state->authorizers.empty()) co_return bad_request("--authorization-mode: no authorizers");
+  state->authorizers = std::make_shared<const Authorizer::Members>(std::move(*members));
   if (!state->uses(Mode::always_allow) && !(state->uses(Mode::node) && state->uses(Mode::rbac))) {
     log::warn(
         "apiserver",
@@ -202,8 +324,9 @@ Task<Result<AuthenticatedToken>> Access::State::authenticate(std::string token,
   // An issuer's tokens are valid only for this API server.
   const auto of_server = audiences.match({});
   Result<AuthenticatedToken> out = unauthorized_error;
-  for (const auto& jwt_issuer : issuers) {
-    if (!parsed || !of_server || jwt_issuer->url() != issuer) continue;
+  const auto named = std::ranges::find(issuers, issuer, &JwtIssuer::url);
+  if (of_server && named != issuers.end()) {
+    const std::shared_ptr<JwtIssuer> jwt_issuer = *named;  // a reload may replace it meanwhile
     Result<registry::User> user = co_await jwt_issuer->authenticate(token);
     if (user) {
       out = AuthenticatedToken{authenticated(std::move(*user)), *of_server};

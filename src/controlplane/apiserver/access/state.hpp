@@ -3,11 +3,26 @@
 
 #include "audit/audit.hpp"
 #include "authn/jwt_issuer.hpp"
+#include "authn/request_header.hpp"
 #include "authz/access_webhook.hpp"
 #include "authz/authorizer.hpp"
 #include "skiff/controlplane/apiserver/access.hpp"
 
 namespace skiff::apiserver {
+
+// Where requests without credentials are passed to the authorizers.
+struct AnonymousAccess {
+  bool enabled = false;
+  std::vector<std::string> paths;  // empty: all
+
+  bool operator==(const AnonymousAccess&) const = default;
+};
+
+// A configuration file, and its content that is in effect.
+struct ConfigFile {
+  std::string path;  // "": none
+  std::string text;
+};
 
 struct Access::State {
   explicit State(Env e) : env(e) {}
@@ -17,7 +32,12 @@ struct Access::State {
     return !issuers.empty() || token_webhook || uses(Authorizer::Mode::webhook);
   }
   bool uses(Authorizer::Mode mode) const {
-    return std::ranges::count(authorizers, mode, &Authorizer::Member::mode) > 0;
+    return std::ranges::count(*authorizers, mode, &Authorizer::Member::mode) > 0;
+  }
+  // Never with AlwaysAllow, which would let everybody do everything.
+  bool admits_anonymous(std::string_view path) const {
+    return anonymous.enabled && !uses(Authorizer::Mode::always_allow) &&
+           (anonymous.paths.empty() || std::ranges::count(anonymous.paths, path) > 0);
   }
   // Authenticates an externally issued token. Fails with unauthorized if no authenticator accepts
   // it.
@@ -25,14 +45,22 @@ struct Access::State {
 
   Env env;
   std::unique_ptr<Audit> audit;  // null: auditing is off
-  std::vector<std::unique_ptr<JwtIssuer>> issuers;
+  AnonymousAccess anonymous;
+  std::optional<RequestHeaderAuthenticator> request_header;
   std::unique_ptr<TokenWebhook> token_webhook;
   ResponseCache<AuthenticatedToken> token_cache;  // only for the server's own audiences
-  std::vector<Authorizer::Member> authorizers;    // in the configured order
+
+  // A change of the files replaces these.
+  ConfigFile authentication_file, authorization_file;
+  std::vector<std::shared_ptr<JwtIssuer>> issuers;
+  std::shared_ptr<const Authorizer::Members> authorizers;
 };
 
 // config.cpp: reads what the settings name into `state`.
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings);
 Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings);
+// Apply each valid change of the configuration file, if there is one, until they are cancelled.
+Task<void> follow_authentication_file(Access::State* state);
+Task<void> follow_authorization_file(Access::State* state);
 
 }  // namespace skiff::apiserver

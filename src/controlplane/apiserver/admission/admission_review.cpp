@@ -188,7 +188,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
                                        const AdmissionRequest& request, AdmissionPacer& pacer)
     : user_(request.context->user),
       pacer_(pacer),
-      checks_(authorizer),
+      authorizer_(authorizer),
       request_(request_document(*versioned.resource, request)),
       namespace_(namespace_of(registry, request)) {
   set("object", &versioned.object);
@@ -219,7 +219,7 @@ RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessR
           check.ns,   check.name, check.field_selector, check.label_selector, check.user};
 }
 
-bool RequestExpressions::allows(const api::cel::AccessRequest& check) {
+Task<void> RequestExpressions::decide(api::cel::AccessRequest check) {
   Attributes a;
   a.verb = check.verb;
   a.is_resource = check.path.empty();
@@ -230,22 +230,17 @@ bool RequestExpressions::allows(const api::cel::AccessRequest& check) {
   a.ns = check.ns;
   a.name = check.name;
   a.set_selectors(check.label_selector, check.field_selector);
-  if (check.user.empty()) return checks_.allows(*user_, a);
   User account;
-  account.name = check.user;
-  const std::string ns = check.user.substr(check.user.find(':', 7) + 1);
-  account.groups = {"system:serviceaccounts", "system:authenticated",
-                    "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
-  return checks_.allows(account, a);
-}
-
-Task<void> RequestExpressions::decide(api::cel::AccessRequest check) {
-  bool allowed = allows(check);
-  while (checks_.pending()) {
-    co_await checks_.resolve();
-    allowed = allows(check);
+  if (!check.user.empty()) {
+    account.name = check.user;
+    const std::string ns = check.user.substr(check.user.find(':', 7) + 1);
+    account.groups = {"system:serviceaccounts", "system:authenticated",
+                      "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
   }
-  decisions_.emplace(key_of(check), allowed);
+  const User* user = check.user.empty() ? user_.get() : &account;
+  const Authorization result = co_await authorizer_.authorize_and_explain(user, &a);
+  decisions_.emplace(key_of(check),
+                     api::cel::AccessDecision{result.allowed(), result.reason, result.error});
 }
 
 Task<void> RequestExpressions::run(std::function<void()> step) {

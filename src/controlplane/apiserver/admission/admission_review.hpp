@@ -112,7 +112,6 @@ class RequestExpressions {
     api::cel::AccessRequest request;
   };
   static AccessKey key_of(const api::cel::AccessRequest& check);
-  bool allows(const api::cel::AccessRequest& check);
   Task<void> decide(api::cel::AccessRequest check);
   Task<Result<api::Value>> evaluate_with_decisions(const api::cel::Program* program);
 
@@ -120,8 +119,8 @@ class RequestExpressions {
   AdmissionPacer& pacer_;
   bool expensive_ = false;  // the remaining steps go to a worker without a first attempt
   Result<void> status_;
-  AccessChecks checks_;
-  std::map<AccessKey, bool> decisions_;
+  Authorizer& authorizer_;
+  std::map<AccessKey, api::cel::AccessDecision> decisions_;
   api::Value request_;
   api::ObjectPtr namespace_;
   api::cel::Bindings bindings_;

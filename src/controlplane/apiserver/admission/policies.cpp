@@ -391,6 +391,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
 // The combined decisions of all validating policies for one request.
 struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
+  AdmissionMetrics& metrics;
   Result<void> result;  // the first denial
   Value failures;       // as upstream, only the first of a binding with the action Audit
   std::map<std::string, std::vector<std::string>> annotations;
@@ -403,6 +404,7 @@ struct Policies::PolicyDecisions {
     using admissionregistrationv1::ValidationAction;
     const api::ListView<ValidationAction> actions(bound.binding->actions);
     for (const auto action : actions) {
+      metrics.record_failed_check(bound.policy->name, bound.binding->name, lower(action.str()));
       if (action == ValidationAction::kDeny) deny(bound, code, reason);
       if (action == ValidationAction::kWarn)
         request.context->warn("Validation failed for " + bound.description() + ": " + reason);
@@ -486,7 +488,7 @@ Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpression
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   const std::vector<BoundPolicy> matching = co_await matching_policies(request, false);
-  PolicyDecisions decisions{*request};
+  PolicyDecisions decisions{*request, metrics_};
   VersionedAttributes versioned;
   AdmissionPacer pacer(registry_.pacer());
   for (const BoundPolicy& bound : matching) {

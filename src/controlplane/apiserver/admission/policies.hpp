@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "admission/converter.hpp"
+#include "admission/metrics.hpp"
 #include "admission/write_matcher.hpp"
 #include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
@@ -96,6 +97,7 @@ class Policies {
   Authorizer& authorizer_;
   Converter& converter_;
   store::Mirror mirror_;
+  AdmissionMetrics metrics_{*registry_.env().metrics};
   std::map<std::string, std::shared_ptr<const Policy>> policies_;  // by store key
   std::map<std::string, std::shared_ptr<const Binding>> bindings_;
 };

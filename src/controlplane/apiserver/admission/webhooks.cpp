@@ -70,6 +70,10 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   return out;
 }
 
+int denial_code(metav1::Status status) {
+  return status.code() >= 400 && status.code() <= 999 ? status.code() : 400;
+}
+
 Error webhook_denial(const Webhook& hook, metav1::Status status) {
   const auto& message = status.message();
   const auto& reason = status.reason();
@@ -81,9 +85,8 @@ Error webhook_denial(const Webhook& hook, metav1::Status status) {
   } else {
     text += " without explanation";
   }
-  const int code = status.code() >= 400 && status.code() <= 999 ? status.code() : 400;
-  return with_status({Code::bad_request, std::move(text), details_of(status.details())}, code,
-                     reason);
+  return with_status({Code::bad_request, std::move(text), details_of(status.details())},
+                     denial_code(status), reason);
 }
 
 Error webhook_failure(const Webhook& hook, const std::string& reason) {
@@ -266,15 +269,25 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, call->versioned, request, uid);
   Duration* const waited = request.context->waited;
-  const TimePoint origin = env_.clock->now() - (waited ? *waited : Duration());
+  const TimePoint begin = env_.clock->now();
+  const TimePoint origin = begin - (waited ? *waited : Duration());
   Result<Value> response = co_await client_.call(hook.client_config, std::move(review), timeout);
   if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
-  if (!response && env_.clock->now() >= deadline) co_return request_timed_out();
+  using enum AdmissionMetrics::WebhookCall::Outcome;
+  const auto record = [&](auto outcome, int status) {
+    metrics_.record(
+        {hook.name, call->mutating, request.operation, outcome, status, env_.clock->now() - begin});
+  };
+  if (!response && env_.clock->now() >= deadline) {
+    record(failed, http_status(Code::timeout));
+    co_return request_timed_out();
+  }
   if (response) {
     response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
     if (!response) client_.failures().record(hook.client_config, response.error());
   }
   if (!response) {
+    record(hook.fails_closed ? failed : failure_ignored, http_status(Code::unavailable));
     if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
     call->ignore_failure(response.error());
     co_return Result<void>();
@@ -285,6 +298,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   for (const api::Member& m : reply.audit_annotations().members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
   }
+  record(reply.allowed() ? allowed : denied, reply.allowed() ? 200 : denial_code(reply.status()));
   if (!reply.allowed()) co_return webhook_denial(hook, reply.status());
   co_return Result<void>();
 }

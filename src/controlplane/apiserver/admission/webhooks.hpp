@@ -5,6 +5,7 @@
 #include <map>
 
 #include "admission/converter.hpp"
+#include "admission/metrics.hpp"
 #include "admission/write_matcher.hpp"
 #include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
@@ -62,6 +63,7 @@ class Webhooks {
   store::Mirror mirror_;
   WebhookClient& client_;
   Converter& converter_;
+  AdmissionMetrics metrics_{*env_.metrics};
   std::map<std::string, std::vector<WebhookPtr>> by_key_;  // by store key
 };
 

@@ -44,7 +44,10 @@ std::pair<std::string_view, std::string_view> group_version(std::string_view pat
 ApiServicePtr AggregatorProxy::find_service(const RequestInfo& info) {
   if (info.is_resource) return aggregator_.remote(info.group, info.version);
   const auto [group, version] = group_version(info.path);
-  return group.empty() ? nullptr : aggregator_.remote(group, version);
+  ApiServicePtr service = group.empty() ? nullptr : aggregator_.remote(group, version);
+  const bool converted =
+      service && info.path.starts_with("/openapi/") && discovery_.only_openapi_v2(*service);
+  return converted ? nullptr : service;
 }
 
 Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* exchange,

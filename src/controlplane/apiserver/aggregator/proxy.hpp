@@ -2,7 +2,7 @@
 // of the front proxy client certificate ("Configure the Aggregation Layer").
 #pragma once
 
-#include "aggregator/aggregator.hpp"
+#include "aggregator/remote_discovery.hpp"
 #include "request/context.hpp"
 #include "request/metrics.hpp"
 
@@ -10,9 +10,13 @@ namespace skiff::apiserver {
 
 class AggregatorProxy {
  public:
-  AggregatorProxy(Env env, Aggregator& aggregator, FlowControl& flow_control,
-                  RequestMetrics& metrics)
-      : env_(env), aggregator_(aggregator), flow_control_(flow_control), metrics_(metrics) {}
+  AggregatorProxy(Env env, Aggregator& aggregator, const RemoteDiscovery& discovery,
+                  FlowControl& flow_control, RequestMetrics& metrics)
+      : env_(env),
+        aggregator_(aggregator),
+        discovery_(discovery),
+        flow_control_(flow_control),
+        metrics_(metrics) {}
 
   // Returns the aggregated APIService for the request, or null if it is served locally.
   ApiServicePtr find_service(const RequestInfo& info);
@@ -24,6 +28,7 @@ class AggregatorProxy {
 
   Env env_;
   Aggregator& aggregator_;
+  const RemoteDiscovery& discovery_;
   FlowControl& flow_control_;
   RequestMetrics& metrics_;
 };

@@ -116,18 +116,24 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
 }
 
 // The server's index lists each document with a hash ("/openapi/v3/apis/example.com/v1?hash=ABC").
-Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
+Task<RemoteDiscovery::OpenApiState> RemoteDiscovery::fetch_openapi_state(ApiServicePtr service) {
   constexpr std::string_view kHash = "hash=";
   auto response = co_await aggregator_.send_request(service, "/openapi/v3", "application/json");
-  if (!response || response->status != 200) co_return "";
+  if (response && response->status == 404) {
+    response = co_await aggregator_.send_request(service, "/openapi/v2", "application/json");
+    if (!response || response->status != 200) co_return OpenApiState();
+    const auto document = std::make_shared<const std::string>(std::move(response->body));
+    co_return OpenApiState{pki::sha256_hex(*document).substr(0, 32), document};
+  }
+  if (!response || response->status != 200) co_return OpenApiState();
   const auto index = api::parse_json(response->body);
-  if (!index) co_return "";
+  if (!index) co_return OpenApiState();
   const std::string path = "apis/" + service->group + "/" + service->version;
   const auto& url = (*index)["paths"][path]["serverRelativeURL"].as_string();
-  if (url.empty()) co_return "";
+  if (url.empty()) co_return OpenApiState();
   const std::size_t at = url.find(kHash);
   const std::string hash = at == std::string::npos ? url : url.substr(at + kHash.size());
-  co_return pki::sha256_hex(hash).substr(0, 32);
+  co_return OpenApiState{pki::sha256_hex(hash).substr(0, 32)};
 }
 
 Task<void> RemoteDiscovery::fetch_openapi_v2(ApiServicePtr service, std::vector<Value>* into) {
@@ -155,7 +161,13 @@ Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
 
 std::string RemoteDiscovery::openapi_hash(const ApiService& service) const {
   const auto at = by_name_.find(service.name);
-  return at == by_name_.end() ? "" : at->second.openapi_hash;
+  return at == by_name_.end() ? "" : at->second.openapi.hash;
+}
+
+std::shared_ptr<const std::string> RemoteDiscovery::only_openapi_v2(
+    const ApiService& service) const {
+  const auto at = by_name_.find(service.name);
+  return at == by_name_.end() ? nullptr : at->second.openapi.only_v2;
 }
 
 Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
@@ -167,14 +179,14 @@ Task<void> RemoteDiscovery::refresh_one(ApiServicePtr service) {
               {{"apiservice", service->name}, {"error", reason}});
   }
   const bool current = found.has_value();
-  std::string hash;
-  if (current) hash = co_await fetch_openapi_hash(service);
+  OpenApiState openapi;
+  if (current) openapi = co_await fetch_openapi_state(service);
   CacheEntry& known = by_name_[service->name];
-  const bool same = !found || (*found == known.version && hash == known.openapi_hash);
+  const bool same = !found || (*found == known.version && openapi.hash == known.openapi.hash);
   if (known.current != current || !same) ++generation_;
   if (found) {
     known.version = std::move(*found);
-    known.openapi_hash = std::move(hash);
+    known.openapi = std::move(openapi);
   }
   known.current = current;
   known.aggregator_generation = aggregator_generation;

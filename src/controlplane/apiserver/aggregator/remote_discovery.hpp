@@ -18,15 +18,21 @@ class RemoteDiscovery {
   api::Value version(const ApiService& service) const;
   // Returns the hash of the current OpenAPI v3 document, or "" if there is none.
   std::string openapi_hash(const ApiService& service) const;
+  // For a server without OpenAPI v3, returns its v2 document, which stands in for that; else null.
+  std::shared_ptr<const std::string> only_openapi_v2(const ApiService& service) const;
   // Fetches the OpenAPI v2 documents of all responding servers.
   Task<std::vector<api::Value>> openapi_v2();
   // Changes when version() or openapi_hash() does.
   std::uint64_t generation() const noexcept { return generation_; }
 
  private:
+  struct OpenApiState {
+    std::string hash;
+    std::shared_ptr<const std::string> only_v2;
+  };
   struct CacheEntry {
     api::Value version;  // null if never fetched
-    std::string openapi_hash;
+    OpenApiState openapi;
     bool current = false;
     std::string logged_error;                 // last logged error, to avoid repeats
     std::uint64_t aggregator_generation = 0;  // when it was fetched
@@ -34,7 +40,7 @@ class RemoteDiscovery {
   };
   Task<void> refresh_one(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);
-  Task<std::string> fetch_openapi_hash(ApiServicePtr service);
+  Task<OpenApiState> fetch_openapi_state(ApiServicePtr service);
   Task<void> fetch_openapi_v2(ApiServicePtr service, std::vector<api::Value>* into);
 
   Env env_;

@@ -2,6 +2,7 @@
 #include "authn/jwt_issuer.hpp"
 
 #include "skiff/api/cel_types.hpp"
+#include "skiff/api/domain_path.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/views/config.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -141,15 +142,14 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
   for (const auto extra : mappings.extra()) {
     const auto& key = extra.key();
     const std::string field = "claimMappings.extra[" + key + "]";
-    const std::size_t slash = key.find('/');
-    if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
+    if (!api::is_domain_prefixed_path(key)) {
       return invalid_config(field, "must be a domain-prefixed key, such as example.org/team");
     }
     if (lower(key) != key.view()) return invalid_config(field, "must be in lower case");
     if (std::ranges::any_of(out.extra_,
                             [&](const auto& other) { return other.first == key.view(); }))
       return invalid_config(field, "is duplicated");
-    const std::string domain = key.substr(0, slash);
+    const std::string domain = key.substr(0, key.find('/'));
     if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
         domain.ends_with(".k8s.io")) {
       return invalid_config(field, "the domains k8s.io and kubernetes.io are reserved");

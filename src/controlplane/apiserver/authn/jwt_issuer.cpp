@@ -33,6 +33,11 @@ Result<pki::VerificationKey> key_of(const Value& key) {
   return invalid("unsupported key type");
 }
 
+std::string discovery_url_of(std::string issuer) {
+  while (issuer.ends_with('/')) issuer.pop_back();
+  return issuer + std::string(kDiscovery);
+}
+
 Result<Value> decode_part(std::string_view text) {
   SKIFF_TRY(const std::string json, base64url_decode(text));
   return api::parse_json(json, {.max_bytes = kMaxToken, .max_depth = 32});
@@ -76,11 +81,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   const auto issuer = api::configv1::JWTAuthenticator(document).issuer();
   out->url_ = issuer.url();
   out->discovery_url_ = issuer.discovery_url();
-  if (out->discovery_url_.empty()) {
-    std::string base = out->url_;
-    while (base.ends_with('/')) base.pop_back();
-    out->discovery_url_ = base + std::string(kDiscovery);
-  }
+  if (out->discovery_url_.empty()) out->discovery_url_ = discovery_url_of(out->url_);
   for (const std::string* url : {&out->url_, &out->discovery_url_}) {
     if (!url->starts_with("https://") || !http::Url::parse(*url)) {
       return bad_request("issuer.url \"" + *url + "\": expected an https:// URL");
@@ -99,7 +100,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   out->algorithms_ = std::move(algorithms);
   http::ClientOptions options;
   options.tls.ca_pem = issuer.certificate_authority();
-  out->client_ = std::make_unique<http::Client>(env, std::move(options));
+  out->client_ = std::make_shared<http::Client>(env, std::move(options));
   return out;
 }
 
@@ -136,7 +137,7 @@ Result<void> JwtIssuer::check_claims(const Value& claims) const {
   return oidc_error("verify token: the token is for another audience");
 }
 
-Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
+Task<Result<Value>> JwtIssuer::verified_claims(std::string text) {
   SKIFF_CO_TRY(const ParsedToken token, ParsedToken::parse(text));
   SKIFF_CO_CHECK(check_claims(token.claims));  // cheap, and avoids a needless key refresh
   if (!signed_by_known_key(token)) {
@@ -145,7 +146,51 @@ Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
       co_return oidc_error("verify token: failed to verify signature");
     }
   }
-  co_return rules_.user_of(token.claims);
+  co_return token.claims;
+}
+
+Task<Result<registry::User>> JwtIssuer::authenticate(std::string token) {
+  SKIFF_CO_TRY(Value claims, co_await verified_claims(std::move(token)));
+  const Result<void> resolved = co_await resolve_distributed_groups(&claims);
+  if (!resolved) co_return oidc_error("distributed claim: " + resolved.error().message);
+  co_return rules_.user_of(claims);
+}
+
+// It is checked with the audiences, algorithms and CAs of this issuer.
+std::shared_ptr<JwtIssuer> JwtIssuer::claims_provider(const std::string& url) {
+  constexpr std::size_t kMaxProviders = 16;
+  if (const auto known = claims_providers_.find(url); known != claims_providers_.end())
+    return known->second;
+  if (claims_providers_.size() >= kMaxProviders) claims_providers_.clear();
+  const std::shared_ptr<JwtIssuer> provider(new JwtIssuer(env_, ClaimRules()));
+  provider->url_ = url;
+  provider->discovery_url_ = discovery_url_of(url);
+  provider->audiences_ = audiences_;
+  provider->algorithms_ = algorithms_;
+  provider->client_ = client_;
+  return claims_providers_[url] = provider;
+}
+
+// A token may name an endpoint that has the groups, in another token (OpenID Connect Core 1.0,
+// section 5.6.2). As upstream, aggregated claims, which have no endpoint, are left out.
+Task<Result<void>> JwtIssuer::resolve_distributed_groups(Value* claims) {
+  const std::string& name = rules_.groups_claim();
+  const Value& given = *claims;
+  if (name.empty() || given.has(name) || !given["_claim_names"].has(name)) co_return Result<void>();
+  const Value& source = given["_claim_sources"][given["_claim_names"][name].as_string()];
+  if (!source.is_object()) co_return invalid("_claim_sources lacks the source of " + name);
+  if (source["endpoint"].as_string().empty()) co_return Result<void>();
+  SKIFF_CO_TRY(const std::string body,
+               co_await get(source["endpoint"].as_string(), source["access_token"].as_string()));
+  const std::string token(trim(body, " \t\r\n"));
+  SKIFF_CO_TRY(const ParsedToken parsed, ParsedToken::parse(token));
+  const std::string url = parsed.claims["iss"].as_string();
+  if (!url.starts_with("https://")) co_return invalid("its issuer is not an https:// URL");
+  const std::shared_ptr<JwtIssuer> provider = claims_provider(url);
+  SKIFF_CO_TRY(const Value distributed, co_await provider->verified_claims(token));
+  if (!distributed.has(name)) co_return invalid("the endpoint's token lacks " + name);
+  claims->set(name, distributed[name]);
+  co_return Result<void>();
 }
 
 // Concurrent callers share one key fetch.
@@ -159,18 +204,18 @@ Task<void> JwtIssuer::refresh() {
     fetching_ = false;
     fetched_.notify_all();
   });
-  const Result<void> fetched = co_await fetch();
+  const Result<void> fetched = co_await fetch_keys();
   if (!fetched) {
     log::warn("apiserver", "failed to fetch the OIDC issuer's keys",
               {{"issuer", url_}, {"error", fetched.error()}});
   }
 }
 
-Task<Result<Value>> JwtIssuer::get(std::string url) {
+Task<Result<std::string>> JwtIssuer::get(std::string url, std::string bearer_token) {
   http::ClientRequest request;
   http::allow_proxy(request);
   request.url = url;
-  request.headers.add("Accept", "application/json");
+  if (!bearer_token.empty()) request.headers.add("Authorization", "Bearer " + bearer_token);
   request.timeout = 10s;
   request.max_body = kMaxIssuerDocument;
   const auto response = co_await client_->request(std::move(request));
@@ -178,21 +223,20 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   if (response->status != 200) {
     co_return unavailable(fmt::format("{} returned {}", url, response->status));
   }
-  auto document = api::parse_json(response->body, {.max_bytes = kMaxIssuerDocument});
-  if (!document) co_return annotate(document.error(), url);
-  co_return std::move(*document);
+  co_return response->body;
 }
 
-Task<Result<void>> JwtIssuer::fetch() {
-  SKIFF_CO_TRY(const Value document, co_await get(discovery_url_));
+Task<Result<void>> JwtIssuer::fetch_keys() {
+  SKIFF_CO_TRY(const std::string text, co_await get(discovery_url_));
+  SKIFF_CO_TRY(const Value document, annotate(api::parse_json(text), discovery_url_));
   if (document["issuer"].as_string() != url_) {
     co_return invalid("the discovery document has a different issuer: \"" +
                       document["issuer"].as_string() + "\"");
   }
   std::string jwks_uri = document["jwks_uri"].as_string();
   if (!jwks_uri.starts_with("https://")) co_return invalid("jwks_uri is not an https:// URL");
-  SKIFF_CO_TRY(const Value set, co_await get(std::move(jwks_uri)));
-  SKIFF_CO_TRY(keys_, parse_key_set(api::to_json(set)));
+  SKIFF_CO_TRY(const std::string set, co_await get(std::move(jwks_uri)));
+  SKIFF_CO_TRY(keys_, parse_key_set(set));
   co_return Result<void>();
 }
 

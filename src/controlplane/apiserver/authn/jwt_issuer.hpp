@@ -5,6 +5,7 @@
 // token uses an unknown key, at most once per kMinRefetchInterval.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -43,6 +44,7 @@ class ClaimRules {
   // Fails with unauthorized if a rule rejects the claims. The caller adds the group
   // system:authenticated.
   Result<registry::User> user_of(const api::Value& claims) const;
+  const std::string& groups_claim() const noexcept { return groups_.claim; }  // may be empty
 
  private:
   using Program = api::cel::Program;
@@ -85,6 +87,8 @@ class JwtIssuer {
   const std::string& url() const noexcept { return url_; }
   // Authenticates a token that names this issuer. Fails with unauthorized and the reason.
   Task<Result<registry::User>> authenticate(std::string token);
+  // Replaces the signing keys by the provider's current ones.
+  Task<Result<void>> fetch_keys();
 
  private:
   JwtIssuer(Env env, ClaimRules rules)
@@ -92,8 +96,10 @@ class JwtIssuer {
   bool signed_by_known_key(const ParsedToken& token) const;
   Result<void> check_claims(const api::Value& claims) const;
   Task<void> refresh();
-  Task<Result<void>> fetch();
-  Task<Result<api::Value>> get(std::string url);
+  Task<Result<api::Value>> verified_claims(std::string token);
+  Task<Result<void>> resolve_distributed_groups(api::Value* claims);
+  std::shared_ptr<JwtIssuer> claims_provider(const std::string& url);
+  Task<Result<std::string>> get(std::string url, std::string bearer_token = "");
 
   Env env_;
   ClaimRules rules_;
@@ -101,7 +107,9 @@ class JwtIssuer {
   std::string discovery_url_;
   std::vector<std::string> audiences_;
   std::vector<std::string> algorithms_;
-  std::unique_ptr<http::Client> client_;
+  std::shared_ptr<http::Client> client_;
+  // The issuers of distributed claims, by URL.
+  std::map<std::string, std::shared_ptr<JwtIssuer>> claims_providers_;
   std::vector<JsonWebKey> keys_;
   std::optional<TimePoint> last_fetch_;
   bool fetching_ = false;

@@ -81,11 +81,11 @@ std::optional<Authorization> Authorizer::consult(const Member& member, const Use
   return Authorization();
 }
 
-bool Authorizer::advance(const User& user, const Attributes& a, std::size_t& next,
-                         Authorization& result) {
+bool Authorizer::advance(const Members& members, const User& user, const Attributes& a,
+                         std::size_t& next, Authorization& result) {
   if (is_master(user) || is_peer_status_request(user, a)) result.decision = Decision::allow;
-  for (; next < members_.size() && result.decision == Decision::no_opinion; ++next) {
-    std::optional<Authorization> known = consult(members_[next], user, a);
+  for (; next < members.size() && result.decision == Decision::no_opinion; ++next) {
+    std::optional<Authorization> known = consult(members[next], user, a);
     if (!known) return false;
     merge_result(result, std::move(*known));
   }
@@ -94,10 +94,18 @@ bool Authorizer::advance(const User& user, const Attributes& a, std::size_t& nex
 
 Task<Authorization> Authorizer::authorize(const User* user, const Attributes* a) {
   Authorization result;
-  for (std::size_t next = 0; !advance(*user, *a, next, result); ++next) {
-    Authorization response = co_await members_[next].webhook->call(user, a);
+  const std::shared_ptr<const Members> members = members_;
+  for (std::size_t next = 0; !advance(*members, *user, *a, next, result); ++next) {
+    Authorization response = co_await (*members)[next].webhook->call(user, a);
     merge_result(result, std::move(response));
   }
+  co_return result;
+}
+
+Task<Authorization> Authorizer::authorize_and_explain(const User* user, const Attributes* a) {
+  Authorization result = co_await authorize(user, a);
+  if (result.reason == kAllowedByRbac)
+    result.reason += " by " + rbac_.binding_that_allows(*user, *a);
   co_return result;
 }
 
@@ -110,7 +118,7 @@ Task<Authorization> Authorizer::authorize_in_process(const User* user, const Att
 
 Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns) {
   const auto uses = [&](Mode mode) {
-    return std::ranges::count(members_, mode, &Member::mode) > 0;
+    return std::ranges::count(*members_, mode, &Member::mode) > 0;
   };
   Rules out;
   if (uses(Mode::rbac)) out.rules = rbac_.rules_for(user, ns);
@@ -170,7 +178,7 @@ Authorization AccessChecks::decide(const User& user, const Attributes& a) {
   if (pending_) return {};
   Authorization result;
   std::size_t next = 0;
-  if (authorizer_.advance(user, a, next, result)) return result;
+  if (authorizer_.advance(*authorizer_.members_, user, a, next, result)) return result;
   if (const auto known = resolved_.find(key(user, a)); known != resolved_.end()) {
     return known->second;
   }

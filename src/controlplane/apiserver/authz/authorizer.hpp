@@ -29,28 +29,27 @@ class Authorizer {
     Mode mode = Mode::always_deny;
     std::shared_ptr<AccessWebhook> webhook;  // set for Mode::webhook
   };
+  using Members = std::vector<Member>;  // in the configured order
   struct Rules {
     std::vector<const PolicyRule*> rules;  // valid until the next call of the Authorizer
     bool incomplete = false;               // an authorizer cannot list its rules
   };
 
-  // `store` outlives this.
-  Authorizer(store::Store& store, std::vector<Member> members,
+  // `store` and `members` outlive this. The caller may replace `members` at any time; a check that
+  // is in progress ends with the previous ones.
+  Authorizer(store::Store& store, const std::shared_ptr<const Members>& members,
              std::vector<NodeReadRule> node_read_rules)
-      : members_(std::move(members)), nodes_(store, std::move(node_read_rules)), rbac_(store) {}
+      : members_(members), nodes_(store, std::move(node_read_rules)), rbac_(store) {}
 
   // `user` and `a` outlive the call.
   Task<Authorization> authorize(const User* user, const Attributes* a);
+  // The same, but RBAC's reason names the binding, which takes longer.
+  Task<Authorization> authorize_and_explain(const User* user, const Attributes* a);
   // For a component in this process. If no member has an opinion, the component's own roles apply,
   // so that the server still works when Node or RBAC is not configured. A denial is final.
   Task<Authorization> authorize_in_process(const User* user, const Attributes* a);
   // What `user` may do in `ns`. For display only: a webhook may deny what a rule allows.
   Rules rules_for(const User& user, const std::string& ns);
-  // Names the binding that allows `a`, such as `ClusterRoleBinding "b" of ClusterRole "r" to Group
-  // "g"`, or returns "".
-  std::string binding_that_allows(const User& user, const Attributes& a) {
-    return rbac_.binding_that_allows(user, a);
-  }
   // Code::forbidden if `doc`, a role or a binding, grants permissions that the user's own roles
   // lack, and not_found if its role is missing, unless the chain allows the verb `escalate` or
   // `bind`. `old` is null on create.
@@ -63,11 +62,12 @@ class Authorizer {
 
   // Consults members from `next` on. Returns false, with `next` at a webhook, if that webhook has
   // to be called; otherwise `result` is final.
-  bool advance(const User& user, const Attributes& a, std::size_t& next, Authorization& result);
+  bool advance(const Members& members, const User& user, const Attributes& a, std::size_t& next,
+               Authorization& result);
   std::optional<Authorization> consult(const Member& member, const User& user, const Attributes& a);
   bool allows_node(const User& user, const Attributes& a);
 
-  std::vector<Member> members_;
+  const std::shared_ptr<const Members>& members_;
   NodeAuthorizer nodes_;
   Rbac rbac_;
 };

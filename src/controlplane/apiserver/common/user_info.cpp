@@ -23,6 +23,21 @@ registry::User user_of(api::authenticationv1::UserInfo info) {
   return user;
 }
 
+void read_extra(const http::Headers& headers, std::span<const std::string> prefixes,
+                registry::User& user) {
+  std::map<std::string, std::vector<std::string>> extra;
+  for (const std::string& prefix : prefixes) {
+    for (const http::Headers::Field& field : headers) {
+      const std::string_view name = field.name;
+      if (!iequals(name.substr(0, prefix.size()), prefix)) continue;
+      const std::string key = lower(name.substr(prefix.size()));
+      const auto decoded = http::percent_decode(key);
+      extra[decoded ? *decoded : key].push_back(field.value);
+    }
+  }
+  user.extra.assign(extra.begin(), extra.end());
+}
+
 registry::UserPtr authenticated(registry::User user) {
   if (user.name != "system:anonymous" && !contains(user.groups, "system:authenticated") &&
       !contains(user.groups, "system:unauthenticated")) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/redirect.hpp"
 
 namespace skiff::apiserver {
@@ -11,6 +12,23 @@ namespace {
 client::ClusterAccess with_server(client::ClusterAccess access, const std::string& server) {
   access.server = server;
   return access;
+}
+
+// Repeats the request as client-go does, while the server asks for that and there is time.
+Task<Result<http::ClientResponse>> send_with_retries(Clock* clock, WebhookTransport transport,
+                                                     http::ClientRequest request) {
+  constexpr int kMaxRetries = 10;
+  const TimePoint deadline = clock->now() + request.timeout;
+  for (int retries = 0;; ++retries) {
+    auto response = co_await transport(request);
+    if (!response || (response->status != 429 && response->status < 500)) co_return response;
+    const auto seconds = parse_integer<int>(response->headers.get("Retry-After"));
+    if (!seconds || retries == kMaxRetries) co_return response;
+    const TimePoint next = clock->now() + std::chrono::seconds(std::max(*seconds, 0));
+    if (next >= deadline) co_return response;
+    co_await clock->sleep_until(next);
+    request.timeout = std::max<Duration>(deadline - clock->now(), 1ms);
+  }
 }
 
 }  // namespace
@@ -40,7 +58,7 @@ Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string ori
   constexpr int kMaxRedirects = 10;
   const TimePoint deadline = clock->now() + request.timeout;
   for (int i = 0; i < kMaxRedirects; ++i) {
-    auto response = co_await transport(request);
+    auto response = co_await send_with_retries(clock, transport, request);
     if (!response || (response->status != 307 && response->status != 308)) co_return response;
     const std::string location(response->headers.get("Location"));
     if (location.empty()) co_return response;

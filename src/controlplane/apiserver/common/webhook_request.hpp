@@ -26,8 +26,8 @@ struct WebhookUrl {
 // Sends a request, whose `url` holds only the path and query, to the webhook's origin.
 using WebhookTransport = std::function<Task<Result<http::ClientResponse>>(http::ClientRequest)>;
 
-// Sends `request` and follows 307 and 308 redirects, all within the request's timeout. Other
-// redirects would drop the body and are returned as they are. Unlike upstream, a redirect to
+// Sends `request`, follows 307 and 308 redirects and obeys Retry-After, all within its timeout.
+// Other redirects would drop the body and are returned as they are. Unlike upstream, a redirect to
 // another origin is an error: requests carry credentials and Secrets (CVE-2020-8561).
 Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string origin,
                                                    WebhookTransport transport,

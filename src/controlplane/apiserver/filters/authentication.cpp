@@ -29,10 +29,22 @@ void take_token_from_protocols(http::Headers& headers) {
   if (*token && !headers.has("Authorization")) headers.add("Authorization", "Bearer " + **token);
 }
 
+Result<UserPtr> AuthenticationFilter::local_user(const http::Request& request) {
+  if (access_ && access_->state().request_header) {
+    if (UserPtr user = access_->state().request_header->authenticate(request)) return user;
+  }
+  return authenticator_.authenticate(request);
+}
+
+bool AuthenticationFilter::admits_anonymous(std::string_view path) const {
+  return access_ && access_->state().admits_anonymous(path);
+}
+
 Result<void> AuthenticationFilter::authenticate(Context& c) {
-  SKIFF_TRY(UserPtr user, authenticator_.authenticate(c.request));
+  SKIFF_TRY(UserPtr user, local_user(c.request));
   if (!user) {
-    if (!is_public_path(c.info.path)) return Error{Code::unauthorized, "Unauthorized"};
+    if (!is_public_path(c.info.path) && !admits_anonymous(c.request.path))
+      return Error{Code::unauthorized, "Unauthorized"};
     user = Authenticator::anonymous();
   }
   c.real_user = user;
@@ -53,7 +65,7 @@ Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
 
 http::Authentication AuthenticationFilter::check_header(const http::Request& header) {
   using enum http::Authentication;
-  if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
+  if (const auto user = local_user(header); user && *user) return succeeded;
   const std::string token = http::bearer_token(header);
   if (token.empty()) return failed;
   if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
@@ -64,7 +76,7 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
 }
 
 std::string AuthenticationFilter::tenant_of(const http::Request& header) {
-  const Result<UserPtr> local = authenticator_.authenticate(header);
+  const Result<UserPtr> local = local_user(header);
   UserPtr user = local ? *local : nullptr;
   if (!user && access_) {
     const auto* known =

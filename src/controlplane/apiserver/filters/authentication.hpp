@@ -25,7 +25,12 @@ class AuthenticationFilter {
   // tenant, because whoever has one can usually create more.
   std::string tenant_of(const http::Request& header);
 
+  // Whether the authorizers decide on a request for `path` that has no credentials.
+  bool admits_anonymous(std::string_view path) const;
+
  private:
+  Result<UserPtr> local_user(const http::Request& request);
+
   Env env_;
   Authenticator& authenticator_;
   Access* access_;

@@ -131,7 +131,9 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
 Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
                                         http::Exchange* exchange) {
   Result<void> allowed;
-  if (registry_.store().may_lag() && has_credentials(context->request)) {
+  const http::Request& request = context->request;
+  if (registry_.store().may_lag() &&
+      (has_credentials(request) || authentication_.admits_anonymous(request.path))) {
     allowed = co_await check_consistently(context.get());
   } else {
     allowed = co_await check_access(context.get());

@@ -52,7 +52,8 @@ Freshness freshness_of(const registry::Registry& registry, const Context& c) {
 
 bool has_credentials(const http::Request& request) {
   return request.headers.has("Authorization") ||
-         (request.connection && request.connection->client_certificate);
+         (request.connection && (request.connection->client_certificate ||
+                                 !request.connection->unverified_chain_pem.empty()));
 }
 
 bool may_skip_barrier(registry::Registry& registry, const Context& c) {

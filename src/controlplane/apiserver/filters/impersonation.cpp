@@ -1,6 +1,8 @@
 #include "filters/impersonation.hpp"
 
+#include "common/user_info.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/domain_path.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -8,23 +10,9 @@
 namespace skiff::apiserver {
 namespace {
 
-constexpr std::string_view kExtra = "impersonate-extra-";
 constexpr const char* kGroup = "authentication.k8s.io";
 constexpr std::string_view kNode = "system:node:";
 constexpr std::string_view kAccount = "system:serviceaccount:";
-
-// Impersonate-Extra-KEY: VALUE, repeated for more values. KEY is percent-encoded.
-Result<void> read_extra(const http::Headers& headers, User& user) {
-  std::map<std::string, std::vector<std::string>> extra;
-  for (const http::Headers::Field& field : headers) {
-    const std::string name = lower(field.name);
-    if (!name.starts_with(kExtra)) continue;
-    SKIFF_TRY(const std::string key, http::percent_decode(name.substr(kExtra.size())));
-    extra[lower(key)].push_back(field.value);
-  }
-  user.extra.assign(extra.begin(), extra.end());
-  return {};
-}
 
 // Whether an object of this core resource may have the namespace and name.
 bool is_object_name(std::string_view resource, std::string_view ns, std::string_view name) {
@@ -63,7 +51,10 @@ std::vector<Attributes> required_permissions(const User& user) {
       out.push_back({.group = kGroup, .resource = "userextras", .subresource = key, .name = value});
     }
   }
-  for (Attributes& a : out) a.verb = "impersonate";
+  for (Attributes& a : out) {
+    a.verb = "impersonate";
+    a.version = "v1";
+  }
   return out;
 }
 
@@ -74,30 +65,62 @@ bool runs_on(const User& user, const std::string& node) {
   });
 }
 
-// Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
-// and to make this request while doing so.
+// The decision on an associated node must hold for every node, so it does not see which one.
+User without_extra_values(User user) {
+  std::vector<std::string> keys;
+  for (const auto& [key, values] : user.extra) keys.push_back(key);
+  std::ranges::sort(keys);
+  user.extra = {{"authentication.kubernetes.io/associated-node-keys", std::move(keys)}};
+  return user;
+}
+
+bool has_valid_extra_keys(const User& user) {
+  return std::ranges::all_of(user.extra, [](const auto& extra) {
+    return api::is_domain_prefixed_path(extra.first) && lower(extra.first) == extra.first;
+  });
+}
+
+// Constrained impersonation (KEP-5284) needs two permissions: to make this request while
+// impersonating that type of identity, and to impersonate it.
+bool allows_mode(AccessChecks& checks, const User& real, const std::string& mode,
+                 const std::vector<Attributes>& permissions, Attributes request) {
+  constexpr std::ptrdiff_t kManyChecks = 4;  // a single one for "*" is then tried first
+  request.verb = "impersonate-on:" + mode + ":" + request.verb;
+  if (!checks.allows(real, request)) return false;
+  return std::ranges::all_of(permissions, [&](Attributes a) {
+    if (a.name.empty()) return false;
+    a.verb = "impersonate:" + mode;
+    a.group = kGroup;
+    if (std::ranges::count(permissions, a.resource, &Attributes::resource) >= kManyChecks) {
+      Attributes any = a;
+      any.name = "*";
+      if (!any.subresource.empty()) any.subresource = "*";
+      if (checks.allows(real, any)) return true;
+    }
+    return checks.allows(real, a);
+  });
+}
+
 bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
                                       const User& impersonated, std::vector<Attributes> permissions,
                                       const Attributes& request) {
-  const auto may_impersonate = [&](const std::string& mode) {
-    Attributes action = request;
-    action.verb = "impersonate-on:" + mode + ":" + request.verb;
-    return checks.allows(real, action) && std::ranges::all_of(permissions, [&](Attributes a) {
-             a.verb = "impersonate:" + mode;
-             a.group = kGroup;
-             return !a.name.empty() && checks.allows(real, a);
-           });
-  };
   const bool only_a_name = permissions.size() == 1;
-  if (permissions.front().resource == "serviceaccounts")
-    return only_a_name && may_impersonate("serviceaccount");
-  if (!is_node_user(impersonated.name))
-    return !contains(impersonated.groups, "system:masters") && may_impersonate("user-info");
+  Attributes& identity = permissions.front();
+  if (identity.resource == "serviceaccounts")
+    return only_a_name && allows_mode(checks, real, "serviceaccount", permissions, request);
+  if (!is_node_user(impersonated.name)) {
+    return !contains(impersonated.groups, "system:masters") && has_valid_extra_keys(impersonated) &&
+           allows_mode(checks, real, "user-info", permissions, request);
+  }
   if (!only_a_name) return false;
   const std::string node = impersonated.name.substr(kNode.size());
-  permissions.front() = {.resource = "nodes", .name = node};
-  return may_impersonate("arbitrary-node") ||
-         (runs_on(real, node) && may_impersonate("associated-node"));
+  identity.resource = "nodes";
+  identity.name = "*";
+  if (runs_on(real, node) &&
+      allows_mode(checks, without_extra_values(real), "associated-node", permissions, request))
+    return true;
+  identity.name = node;
+  return allows_mode(checks, real, "arbitrary-node", permissions, request);
 }
 
 }  // namespace
@@ -111,7 +134,8 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
   for (const std::string_view group : headers.all("Impersonate-Group")) {
     user->groups.emplace_back(group);
   }
-  SKIFF_CHECK(read_extra(headers, *user));
+  static const std::string extra_prefix[] = {"Impersonate-Extra-"};
+  read_extra(headers, extra_prefix, *user);
   if (user->name.empty()) {
     if (user->groups.empty() && user->uid.empty() && user->extra.empty()) return real;
     return bad_request("requested a group, uid or extra to impersonate without a user");

@@ -202,9 +202,7 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
       user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
     }
   }
-  Authorization result = co_await authorizer_.authorize(&user, &a);
-  if (result.reason == kAllowedByRbac)
-    result.reason += " by " + authorizer_.binding_that_allows(user, a);
+  const Authorization result = co_await authorizer_.authorize_and_explain(&user, &a);
   if (!result.error.empty()) errors.insert(errors.begin(), result.error);
   const auto review = api::edit<authorizationv1::SubjectAccessReview>(doc);
   review.clear_status();

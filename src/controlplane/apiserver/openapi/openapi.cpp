@@ -1,6 +1,7 @@
 #include "openapi/openapi.hpp"
 
 #include "common/status.hpp"
+#include "openapi/convert.hpp"
 #include "openapi/merge.hpp"
 #include "openapi/protobuf.hpp"
 #include "openapi/schema.hpp"
@@ -158,10 +159,28 @@ Result<http::Buffer> OpenApi::compressed_document(const std::string& path,
   return document;
 }
 
+std::optional<http::Response> OpenApi::converted_document(std::string_view path) {
+  for (const ApiServicePtr& other : aggregator_.remotes()) {
+    const auto text = remote_.only_openapi_v2(*other);
+    if (!text || path != "apis/" + other->group + "/" + other->version) continue;
+    std::string body;
+    const auto convert = [&]() -> Result<void> {
+      SKIFF_TRY(const Value v2, api::parse_json(*text, {.max_bytes = text->size()}));
+      body = api::to_json(openapi::to_v3(v2));
+      return {};
+    };
+    const Result<void> done = offload(convert, StepOutput::response);
+    if (done) return http::Response::json(200, std::move(body));
+    return status_response(unavailable(fmt::format("failed to convert the OpenAPI v2 of {}: {}",
+                                                   other->name, done.error().message)));
+  }
+  return std::nullopt;
+}
+
 std::optional<http::Response> OpenApi::group_document(const http::Request& request) {
   const std::string_view path = std::string_view(request.path).substr(sizeof("/openapi/v3/") - 1);
   const auto resources = resources_below(path);
-  if (resources.empty()) return std::nullopt;
+  if (resources.empty()) return converted_document(path);
   const std::string hash = digest(), etag = "\"" + hash + "\"";
   if (request.headers.get("If-None-Match") == etag) return not_modified(etag);
   const Result<http::Buffer> compressed = compressed_document(request.path, resources);

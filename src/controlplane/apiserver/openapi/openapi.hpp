@@ -32,6 +32,7 @@ class OpenApi {
   Result<http::Buffer> compressed_document(const std::string& path,
                                            const std::vector<api::ResourcePtr>& resources);
   std::optional<http::Response> group_document(const http::Request& request);
+  std::optional<http::Response> converted_document(std::string_view path);
   http::Response merged_document(const http::Request& request, std::vector<api::Value> others);
 
   std::vector<api::ResourcePtr> resources_below(std::string_view path);
