@@ -69,6 +69,8 @@ bool is_unchanged(const Value& schema, const Value& value, const Value* old);
 // Validates against the schema, with upstream's messages. Values unchanged from `old` (null on
 // create) are not reported (validation ratcheting, KEP-4008).
 void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors);
+// The same for the default in a schema.
+void validate_default(const Value& schema, const Value& value, FieldErrors& errors);
 // The same for a write to the status subresource. As upstream, it checks only the status, and not
 // the resources that are embedded in it.
 void validate_status(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors);

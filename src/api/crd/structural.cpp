@@ -441,7 +441,7 @@ class Checker {
       return errors_.invalid(path, given, "must not have unknown fields");
     }
     FieldErrors found;
-    custom::validate(schema, value, nullptr, found);
+    custom::validate_default(schema, value, found);
     // A default must be valid both as a new value and as an unchanged one.
     for (const Value* old : {&std::as_const(value), static_cast<const Value*>(nullptr)}) {
       if (found.empty()) custom::validate_rules(schema, value, old, found, default_budget_);

@@ -85,8 +85,11 @@ bool is_enum_value(const Value& value, const Value& allowed) {
 
 class Validator {
  public:
+  enum class Subject : std::uint8_t { object, default_value };
+
   // Embedded resources are checked only if there is a list for their errors.
-  explicit Validator(FieldErrors* embedded_errors) : embedded_errors_(embedded_errors) {}
+  explicit Validator(FieldErrors* embedded_errors, Subject subject = Subject::object)
+      : embedded_errors_(embedded_errors), subject_(subject) {}
 
   ValidationResult check(const Value& schema, const Value& value, const Value* old,
                          const std::string& path) {
@@ -122,9 +125,15 @@ class Validator {
              fmt::format("{} in body must be of type {}: {}", path, expected, to_json(actual))});
   }
 
-  static bool has_type(const Value& schema, const Value& value) {
+  // As upstream, a default's type is checked less strictly: int-or-string is no type, and any
+  // format lets a string or list stand for every type but a number.
+  bool has_type(const Value& schema, const Value& value) const {
     const String& expected = schema["type"].as_string();
-    const bool int_or_string = is_int_or_string(schema);
+    const bool is_default = subject_ == Subject::default_value;
+    if (is_default && (value.is_string() || value.is_array()) && expected != "integer" &&
+        expected != "number" && !schema["format"].as_string().empty())
+      return true;
+    const bool int_or_string = !is_default && is_int_or_string(schema);
     if (expected.empty() && !int_or_string) {
       // A format implies a string. Upstream also lets a list pass.
       return value.is_string() || value.is_null() || value.is_array() ||
@@ -136,8 +145,8 @@ class Validator {
     return expected == "number" ? value.is_number() : expected == json_type(value);
   }
 
-  static void check_type(const Value& schema, const Value& value, const std::string& path,
-                         ValidationResult& out) {
+  void check_type(const Value& schema, const Value& value, const std::string& path,
+                  ValidationResult& out) const {
     ++out.checks;
     if (has_type(schema, value)) return;
     const std::string_view format = checked_format(schema);
@@ -389,6 +398,7 @@ class Validator {
   }
 
   FieldErrors* embedded_errors_;
+  Subject subject_;
 };
 
 void report(SchemaViolation p, FieldErrors& errors) {
@@ -548,6 +558,10 @@ void add_errors_below(const std::string& path, const FieldErrors& relative, Fiel
 
 void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
   run(Validator(&errors), schema, doc, old, errors);
+}
+
+void validate_default(const Value& schema, const Value& value, FieldErrors& errors) {
+  run(Validator(&errors, Validator::Subject::default_value), schema, value, nullptr, errors);
 }
 
 void validate_status(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
