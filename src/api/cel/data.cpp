@@ -178,6 +178,10 @@ Data from_json(const Value& value, const Value* schema) {
       if (schema && (*schema)["type"].as_string() == "number") return Data(value.as_double());
       return Data(value.as_int());
     case Value::Type::number:
+      // As upstream, 1.0 is no integer here, although the schema accepts it.
+      if (schema && ((*schema)["type"].as_string() == "integer" ||
+                     (*schema)["x-kubernetes-int-or-string"].as_bool()))
+        return make_opaque({Opaque::Kind::invalid, "invalid data, expected int, got float64", {}});
       return Data(value.as_double());
     case Value::Type::string:
       if (schema) return parse_formatted_string(value.as_string(), (*schema)["format"].as_string());

@@ -57,7 +57,17 @@ struct Optional {
 };
 // An opaque value of a Kubernetes CEL library: its type and data.
 struct Opaque {
-  enum class Kind : std::uint8_t { quantity, url, ip, cidr, semver, format, authorizer, decision };
+  enum class Kind : std::uint8_t {
+    quantity,
+    url,
+    ip,
+    cidr,
+    semver,
+    format,
+    authorizer,
+    decision,
+    invalid,  // a document's value that does not fit its schema; reading it fails with `text`
+  };
   Kind kind = Kind::quantity;
   std::string text;
   std::map<std::string, std::string, std::less<>> parts;

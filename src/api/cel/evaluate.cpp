@@ -140,6 +140,8 @@ class Evaluator {
     constexpr std::size_t kStepWork = 32, kStepTime = 64;
     LoopAllowance::charge(kStepTime);
     Result<Data> result = step(n);
+    if (const Opaque* invalid = result ? opaque_of(*result, Opaque::Kind::invalid) : nullptr)
+      return evaluation_error(invalid->text);
     WorkMeter::charge(kStepWork + n.text.size() +
                       (result ? text_bytes(*result) : result.error().message.size()));
     return result;
@@ -269,6 +271,7 @@ class Evaluator {
       return request_resource();
     if (is_list(from)) return evaluation_error("unsupported index type 'string' in list");
     auto found = lookup_field(from, n.text);
+    if (found && opaque_of(*found, Opaque::Kind::invalid)) return *found;  // has() fails too
     if (!tests) return stepped(from, found ? Data() : Data(n.text), found, optional);
     if (!is_none) charge(1);
     return Data(found || (from.is<Map>() && from.get<Map>()->default_value));

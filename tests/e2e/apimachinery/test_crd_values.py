@@ -149,6 +149,31 @@ def test_a_whole_number_with_a_fraction_is_an_integer(admin, either):
     assert admin.patch("Count", "a", {"count": 1.0})["metadata"]["generation"] == either(2, 1)
 
 
+@pytest.mark.parametrize(
+    "kind, rule",
+    [
+        ("Read", "self.n > 0"),
+        ("Presence", "has(self.n)"),
+        ("Loop", "self.list.all(n, n > 0)"),
+        ("Choice", "self.either != 0"),
+    ],
+)
+def test_a_rule_cannot_read_a_fraction_as_an_integer(admin, kind, rule):
+    integers = {"type": "array", "items": INTEGER}
+    spec = object_schema(n=INTEGER, list=integers, either={"x-kubernetes-int-or-string": True})
+    establish(admin, crd(kind, crd_version(object_schema(spec={**spec, "x-kubernetes-validations": [{"rule": rule}]}))))
+    with_all = lambda n: manifest(kind, "a", "example.com/v1", spec={"n": n, "list": [n], "either": n})
+    assert "invalid data" in admin.expect(422, "POST", admin.path(kind), with_all(1.0))["message"]
+    admin.create(with_all(1))
+
+
+def test_a_rule_reads_a_stored_whole_number_as_an_integer(admin):
+    spec = {**object_schema(n=INTEGER, a=TEXT), "x-kubernetes-validations": [{"rule": "self.n >= oldSelf.n"}]}
+    establish(admin, crd("Stored", crd_version(object_schema(spec=spec))))
+    admin.create(manifest("Stored", "a", "example.com/v1", spec={"n": 1.0}))
+    admin.patch("Stored", "a", {"spec": {"a": "a"}})
+
+
 def test_defaults_are_pruned(admin):
     values = {"type": "object", "additionalProperties": {**object_schema(a=TEXT), "default": {"a": "a", "b": "b"}}}
     pod = {**EMBEDDED, "properties": {"metadata": {"type": "object", "default": {"name": "a", "unknown": 1}}}}
