@@ -52,10 +52,10 @@ auto past_time(WallTime TimeSpan::*end) {
   };
 }
 
-// "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00".
+// "2026-11-24T10:00:00.123456Z" as "2026-11-24 10:00:00 UTC".
 std::string short_time(const std::string& time) {
-  if (time.size() < 19) return "(time not known)   ";
-  return time.substr(0, 10) + " " + time.substr(11, 8);
+  if (time.size() < 19) return "(time not known)       ";
+  return time.substr(0, 10) + " " + time.substr(11, 8) + " UTC";
 }
 
 // Formats the diff of a change, without status and system metadata unless `show_all`. Returns ""

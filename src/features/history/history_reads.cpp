@@ -110,8 +110,10 @@ std::string missing_history_note(std::int64_t compacted) {
 
 Result<TimeSpan> parse_past_time(const std::string& text, WallTime now) {
   const bool as_shown = text.size() > 10 && text[10] == ' ';
+  const std::string bare =
+      text.ends_with(" UTC") && text.size() > 15 ? text.substr(0, text.size() - 4) : text;
   Result<WallTime> time =
-      parse_clamped_time(as_shown ? text.substr(0, 10) + "T" + text.substr(11) + "Z" : text);
+      parse_clamped_time(as_shown ? bare.substr(0, 10) + "T" + bare.substr(11) + "Z" : text);
   if (const auto age = cmdutil::parse_duration(text)) {
     time = now - std::chrono::duration_cast<WallTime::duration>(*age);
   }

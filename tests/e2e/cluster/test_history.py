@@ -255,8 +255,9 @@ def test_undo_and_history_take_times(server, api, skiff, undo):
     assert [change["object"]["data"]["n"] for change in changes(skiff, COUNTER, "--since", times[2])] == ["c", "d"]
     assert len(changes(skiff, COUNTER, "--since", "1h")) == 4
     assert [undo("--to", "0s"), undo("--to", times[2])] == ["d", "c"]
-    shown = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", COUNTER), re.M)[-1]
-    assert undo("--to", shown) == "c", "the time that history shows does not include its change"
+    shown = re.findall(r"^revision \d+  (\S+ \S+ UTC)  ", skiff("history", COUNTER), re.M)[-1]
+    for time_shown in shown, shown.removesuffix(" UTC"):
+        assert undo("--to", time_shown) == "c", "the time that history shows does not include its change"
     api.create(manifest("ConfigMap", "later"))
     output = skiff("undo", "--to", times[1])
     assert "configmap/later deleted" in output and "warning" not in output
