@@ -107,6 +107,13 @@ class Diagnosis {
       }
       const auto& phase = claim.status().phase();
       const corev1::Event event = warning_of(claim.metadata());
+      // Admission and the volume controller give a claim the default class, if there is one.
+      if (phase == "Pending" && !event.is_set() && !claim.spec().has_storage_class_name() &&
+          claim.spec().volume_name().empty()) {
+        add("", "persistentvolumeclaims", "pvc", claim.metadata(),
+            {phase, "has no volume: there is no default StorageClass",
+             "make a class the default; a deleted local-path returns when the server restarts"});
+      }
       if (phase != "Lost" && (phase != "Pending" || !event.is_set())) continue;
       add("", "persistentvolumeclaims", "pvc", claim.metadata(),
           {phase, "has no volume: " + (phase == "Lost" ? "it was deleted" : event.message())});

@@ -241,3 +241,12 @@ def test_it_is_short_on_200_nodes(server):
     for name, expected in ("giant", "Insufficient cpu"), ("placed", "is on"):
         assert len(explained(server, name, expected, " more").splitlines()) < 25
         assert len(server.skiff("why", name, "--all-nodes").stdout.splitlines()) > 200
+
+
+@pytest.mark.isolated
+def test_status_names_a_claim_that_waits_for_a_default_class(server):
+    server.api.delete("storageclass", "local-path")
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": 1}}}
+    server.api.create(manifest("PersistentVolumeClaim", "classless", spec=claim))
+    problem = "pvc default/classless has no volume: there is no default StorageClass"
+    wait_for("the warning", lambda: problem in server.skiff("status").stdout, pause=0.3)
