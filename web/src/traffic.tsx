@@ -186,7 +186,6 @@ export function Traffic(): JSX.Element {
     <Page title="Traffic" note="dashed: allowed by NetworkPolicy">
       <div class="scroll" tabIndex={0}>
         {!graph.boxes.length && <Empty>No Services or pods found.</Empty>}
-        {untested.length > 0 && <p class="dim">Not tested: {untested.join("; ")}.</p>}
         <div class="traffic" ref={place}>
           <svg width={sizes.value.width} height={sizes.value.height} aria-hidden="true">
             <marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">
@@ -217,6 +216,7 @@ export function Traffic(): JSX.Element {
             </div>
           ))}
         </div>
+        {untested.length > 0 && <p class="dim">Not tested: {untested.join("; ")}.</p>}
       </div>
     </Page>
   );

@@ -237,7 +237,7 @@ const flows = {
     await open("traffic");
     await page.locator(".traffic .box", { hasText: "NodePort" }).waitFor();
     await page.waitForFunction(() => document.querySelectorAll(".traffic path").length >= 2);
-    await see("Not tested: ");
+    await page.locator(".traffic + p", { hasText: "Not tested: " }).waitFor();
     await shot("traffic");
     await open("metrics");
     await page.locator(".plot canvas").first().waitFor();
