@@ -45,8 +45,7 @@ DelegatedScope find_delegated_scope() {
 
 std::string unenforced_limits(const DelegatedScope& scope) {
   if (scope.command.empty()) {
-    return "CPU and memory limits are not enforced and there are no pod metrics (they need cgroups "
-           "v2 and a systemd user session)";
+    return "resource limits and pod metrics are off; they need cgroups v2 and a systemd session";
   }
   if (std::ranges::count(scope.controllers, "cpu") != 0) return "";
   return "CPU limits are not enforced (add cpu to Delegate= of user@.service)";
