@@ -259,20 +259,18 @@ Result<int> get_nodes_main(Invocation& call) {
   return 0;
 }
 
-Result<void> parse_without_internal(Invocation& call) {
-  const bool& internal = call.line.value("internal", false, "", "not supported");
-  SKIFF_CHECK(call.parse());
-  if (!internal) return {};
-  return bad_request(
-      "--internal is not supported, because nodes are not in Docker's network; to reach the API "
-      "from a container, set networking.apiServerAddress");
-}
-
 Result<int> get_kubeconfig_main(Invocation& call) {
   call.add_name_flag();
-  SKIFF_CHECK(parse_without_internal(call));
+  const bool& internal = call.line.value(
+      "internal", false, "", "use the first node's address, for containers and other clusters");
+  SKIFF_CHECK(call.parse());
   SKIFF_TRY(const LocalCluster cluster, find_cluster(call.name()));
-  SKIFF_TRY(const api::Value own, cluster.read_kubeconfig());
+  SKIFF_TRY(api::Value own, cluster.read_kubeconfig());
+  if (internal) {
+    SKIFF_TRY(const std::string url, annotate(localcluster::node_api_url(cluster), "--internal"));
+    for (api::Value& entry : own.member("clusters").mutable_items())
+      api::edit<api::clientcmdv1::Cluster>(entry.member("cluster")).set_server(url);
+  }
   api::Value config = api::Value::object();
   const std::string context = cmdutil::add_context(config, own, context_of(cluster.name()));
   api::edit<api::clientcmdv1::Config>(config).set_current_context(context);
@@ -283,7 +281,9 @@ Result<int> get_kubeconfig_main(Invocation& call) {
 Result<int> export_kubeconfig_main(Invocation& call) {
   call.add_name_flag();
   const std::string& kubeconfig = call.add_kubeconfig_flag();
-  SKIFF_CHECK(parse_without_internal(call));
+  const bool& internal = call.line.value("internal", false, "", "not supported");
+  SKIFF_CHECK(call.parse());
+  if (internal) return bad_request("--internal is supported only by kind get kubeconfig");
   SKIFF_CHECK(set_context(call.name(), kubeconfig));
   return 0;
 }

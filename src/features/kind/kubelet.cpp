@@ -66,6 +66,7 @@ constexpr KubeletArgument kKubeletArguments[] = {
     {"kube-reserved", "kubeReserved", Syntax::pairs},
     {"max-pods", "maxPods", Syntax::integer},
     {"pod-max-pids", "podPidsLimit", Syntax::integer},
+    {"provider-id", "providerID", Syntax::text},
     {"seccomp-default", "seccompDefault", Syntax::boolean},
     {"system-reserved", "systemReserved", Syntax::pairs}};
 

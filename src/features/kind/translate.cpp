@@ -184,8 +184,10 @@ Result<localcluster::ClusterDescription> translate(Config config,
     return bad_request(fmt::format("nodes: at most {} are possible", localcluster::kMaxMachines));
   Translation out;
   out.settings.share_home = cmdutil::HomeSharing::none;
-  out.settings.conventions = {
-      .context = context_of(config.name), .only_mapped_ports = true, .standard_is_default = true};
+  out.settings.conventions = {.context = context_of(config.name),
+                              .only_mapped_ports = true,
+                              .standard_is_default = true,
+                              .provider_prefix = fmt::format("kind://skiff/{}/", config.name)};
   if (!release) release = release_of_nodes(config, out.findings);
   if (release) out.flags["emulated-version"] = release->text();
   out.release = release.value_or(api::kDefaultRelease);

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "skiff/api/wellknown/local_addresses.hpp"
+#include "skiff/features/localcluster/cluster_description.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
@@ -97,6 +98,16 @@ Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
 const ClusterNetwork& cluster_network() {
   SKIFF_ENSURE(claimed_network.has_value(), "only a supervisor knows its cluster's addresses");
   return *claimed_network;
+}
+
+Result<std::string> node_api_url(const cmdutil::LocalCluster& cluster) {
+  SKIFF_CHECK(cluster.require_running());  // another cluster may have the addresses otherwise
+  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  const ClusterNetwork network{recorded_network(cluster.directory())};
+  SKIFF_TRY(auto route, netlink::Route::open());
+  if (!route.link(network.host_link_name()))
+    return bad_request("the host has a route to the nodes only if root has created the cluster");
+  return fmt::format("https://{}:{}", network.machine(1).to_string(), settings.port);
 }
 
 std::vector<Prefix> host_routes() {

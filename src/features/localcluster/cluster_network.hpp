@@ -35,6 +35,9 @@ struct ClusterNetwork {
   IpAddress machine(int n) const { return address(n); }
   IpAddress bridge() const { return address(254); }
   IpAddress balancer(int n) const { return address(256 + n); }
+  std::string host_link_name() const {
+    return std::string(kHostLinkPrefix) + std::to_string(number);
+  }
   Prefix host_end_of_link() const { return {address(256 + 253), 30}; }
   Prefix inner_end_of_link() const { return {address(256 + 254), 30}; }
 

@@ -74,9 +74,8 @@ Result<std::unique_ptr<HostLink>> HostLink::create(pid_t init) {
   const UniqueFd netns(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!netns) return errno_error(errno, "failed to open " + path);
   SKIFF_CHECK(restrict_inner_link(path));
-  const netlink::VethPair veth{.name = fmt::format("{}{}", kHostLinkPrefix, network.number),
-                               .peer_name = kInnerLink,
-                               .peer_netns = netns.get()};
+  const netlink::VethPair veth{
+      .name = network.host_link_name(), .peer_name = kInnerLink, .peer_netns = netns.get()};
   SKIFF_TRY(auto host, netlink::Route::open());
   // The kernel removes the link of a killed supervisor only after a delay.
   if (const auto old = host.link(veth.name)) SKIFF_CHECK(host.delete_link(old->index));

@@ -161,6 +161,8 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   const std::string directory = cluster.file(cmdutil::node_name(number));
   SKIFF_TRY(api::Value kubelet,
             kubelet_configuration(options.worker.kubelet_config, settings.of_node(number).kubelet));
+  if (!settings.conventions.provider_prefix.empty() && !kubelet.has("providerID"))
+    kubelet.set("providerID", settings.conventions.provider_prefix + settings.name_of_node(number));
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
     kubelet.member("skiff.io/capacity").set(resource, amount.to_string());
   }

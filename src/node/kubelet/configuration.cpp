@@ -203,6 +203,12 @@ constexpr Field kFields[] = {
        o.static_pods = v.as_string();
        return {};
      }},
+    {"providerID",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_string()) return field_error(f, "expected a string");
+       o.provider_id = v.as_string();
+       return {};
+     }},
     {"registerWithTaints",
      [](auto, const Value& v, Options& o) -> Result<void> {
        for (const corev1::Taint taint : api::ListView<corev1::Taint>(v)) {

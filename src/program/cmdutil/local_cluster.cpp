@@ -293,6 +293,7 @@ static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
   f.omit_empty("kubeconfigHost", s.conventions.kubeconfig_host);
   f.omit_empty("onlyMappedPorts", s.conventions.only_mapped_ports);
   f.omit_empty("standardIsDefault", s.conventions.standard_is_default);
+  f.omit_empty("providerPrefix", s.conventions.provider_prefix);
   f("searchDomains", s.conventions.search_domains);
 }
 

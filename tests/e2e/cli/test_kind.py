@@ -93,6 +93,7 @@ def test_nodes_have_the_names_and_settings_of_kind(shop):
     server, worker = api.get("node", SERVER), api.get("node", WORKER)
     assert [taint["key"] for taint in server["spec"]["taints"]] == ["node-role.kubernetes.io/control-plane"]
     assert worker["metadata"]["labels"]["tier"] == "web" and worker["status"]["capacity"]["pods"] == "42"
+    assert worker["spec"]["providerID"] == f"kind://skiff/shop.1/{WORKER}"
     assert worker["status"]["nodeInfo"]["kubeletVersion"].startswith("v1.35.")
     assert api.get("service", "kubernetes", "default")["spec"]["clusterIP"] == "10.96.0.1"
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
@@ -154,7 +155,8 @@ def test_kubeconfigs_are_printed_and_exported(shop):
     for path in printed, shop.home / "exported":
         assert yaml.safe_load(path.read_text())["current-context"] == "kind-shop.1"
         assert Api.from_kubeconfig(path).names("node") == [SERVER, WORKER]
-    assert "--internal" in shop.kind_refused("get kubeconfig --name shop.1 --internal")
+    assert "only if root has created" in shop.kind_refused("get kubeconfig --name shop.1 --internal")
+    assert "--internal" in shop.kind_refused("export kubeconfig --name shop.1 --internal")
     assert "already exist" in shop.kind_refused("create cluster --name shop.1")
 
 
@@ -184,6 +186,9 @@ def test_the_life_of_a_cluster_beside_one_of_skiff():
     assert "replacing the context kind-kind" in user.kind("create cluster --kubeconfig ''").stderr
     assert user.kind_api("kind").get("node", "kind-control-plane")["spec"].get("taints") is None
     assert user.kind("get clusters").stdout == "kind\n"
+    internal = Api.from_kubeconfig(user.write("internal", user.kind("get kubeconfig --internal").stdout))
+    address = internal.get("node", "kind-control-plane")["status"]["addresses"][0]["address"]
+    assert internal.url.startswith(f"https://{address}:")
     user.kind("delete cluster --name default")
     user.kind("delete clusters --all")
     config = user.kubeconfig()

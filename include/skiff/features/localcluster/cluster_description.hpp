@@ -41,6 +41,10 @@ class ClusterFileFormat {
 Result<void> create_cluster(ClusterDescription description, const std::string& kubeconfig,
                             Duration wait);
 
+// The URL of the API server on the first node, which containers and the pods of other clusters
+// reach. Fails unless the cluster runs, and the host has a route to it.
+Result<std::string> node_api_url(const cmdutil::LocalCluster& cluster);
+
 // `skiff down`.
 Result<int> down_main(cmdutil::CommandLine& line);
 

@@ -98,6 +98,7 @@ struct Options {
   std::map<std::string, std::string> node_labels;
   std::map<std::string, std::string> node_annotations;  // "" removes one left by an earlier run
   std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"; applied at first registration
+  std::string provider_id;               // the same
   std::int64_t max_pods = 110;
   std::int64_t pod_pids_limit = -1;  // -1: none
   // Quantities for "cpu" and "memory" that the node reports instead of the machine's.

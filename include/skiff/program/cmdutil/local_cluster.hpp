@@ -126,6 +126,7 @@ struct ClusterConventions {
   bool only_mapped_ports = false;    // the ports of Services, pods and Ingresses are not forwarded
   bool standard_is_default = false;  // the StorageClass "standard", in place of "local-path"
   std::optional<std::vector<std::string>> search_domains;  // of the nodes; unset: the host's
+  std::string provider_prefix;  // followed by a node's name, its providerID; "": nodes have none
   bool operator==(const ClusterConventions&) const = default;
 };
 

@@ -338,6 +338,7 @@ Task<void> NodeReporter::register_node() {
       status = co_await make_status(api::absent<corev1::NodeStatus>());
       if (!ready_) status.edit().clear_conditions();
       node.edit().set_status(*status);
+      if (!options_.provider_id.empty()) node.edit().spec().set_provider_id(options_.provider_id);
       for (const std::string& text : options_.node_taints) {
         node.edit().spec().taints().add(parse_taint(text));
       }

@@ -43,6 +43,7 @@ Value configz(const Options& o) {
       .set_static_pod_path(api::omit_empty(o.static_pods));
   for (const std::string& text : o.node_taints)
     config.register_with_taints().add(parse_taint(text));
+  if (!o.provider_id.empty()) out.set("providerID", o.provider_id);
   return Value::object({{"kubeletconfig", std::move(out)}});
 }
 

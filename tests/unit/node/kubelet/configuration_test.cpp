@@ -26,6 +26,7 @@ systemReserved: {cpu: 400m}
 shutdownGracePeriod: 30s
 shutdownGracePeriodCriticalPods: 10s
 registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
+providerID: metal://rack-1
 )",
                                           options);
   REQUIRE(ignored.has_value());
@@ -39,6 +40,7 @@ registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
   CHECK(options.reserved.at("cpu") == "500m");
   CHECK(options.shutdown_grace == 30s);
   CHECK(options.node_taints == std::vector<std::string>{"a=b:NoSchedule"});
+  CHECK(options.provider_id == "metal://rack-1");
   REQUIRE(read_configuration("{kind: KubeletConfiguration, maxPods: 0}", options).has_value());
   CHECK(options.max_pods == 110);
 }
