@@ -196,6 +196,10 @@ Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode cand
   VictimsByNode accepted;
   for (const auto& [node, victims] : result->meta_victims) {
     if (!candidates.contains(node)) continue;
+    // Such a node would win, and the pod would wait there for nothing.
+    if (victims.pods.empty() && options_.ignorable) continue;
+    if (victims.pods.empty())
+      co_return unavailable("an extender named no preemption victim on node " + node);
     std::vector<std::string>& uids = accepted[node];
     for (const MetaPod& victim : victims.pods) uids.push_back(victim.uid);
   }

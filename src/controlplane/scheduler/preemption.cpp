@@ -68,34 +68,30 @@ std::vector<PodInfoPtr> extract_violating(std::vector<PodInfoPtr>& pods,
   return violating;
 }
 
-// Selects the fewest and least important victims on one node.
+// Selects the fewest and least important victims on one node. A terminating pod costs as much as
+// any other, because it may never finish.
 class DryRun {
  public:
-  DryRun(SchedulingCycle& cycle, const PodInfo& pod, const Snapshot& snapshot, NodeInfo& node)
-      : cycle_(cycle), node_(node) {
+  DryRun(SchedulingCycle& cycle, const PodInfo& pod, NodeInfo& node) : cycle_(cycle), node_(node) {
     for (const PodInfoPtr& other : node.pods) {
-      if (other->priority >= pod.priority) continue;
-      (snapshot.is_terminating(*other) ? terminating_ : running_).push_back(other);
+      if (other->priority < pod.priority) lower_.push_back(other);
     }
   }
 
   PreemptionCandidate run(const DisruptionBudgets& budgets) {
-    if (terminating_.empty() && running_.empty())
-      return {&node_, Status::unschedulable_and_unresolvable(kNoVictims)};
-    for (const PodInfoPtr& pod : terminating_) cycle_.remove_pod(node_, *pod);
-    for (const PodInfoPtr& pod : running_) cycle_.remove_pod(node_, *pod);
+    if (lower_.empty()) return {&node_, Status::unschedulable_and_unresolvable(kNoVictims)};
+    for (const PodInfoPtr& pod : lower_) cycle_.remove_pod(node_, *pod);
     PreemptionCandidate out{&node_, cycle_.filter(node_)};
     if (out.status.is_success()) {
-      std::sort(running_.begin(), running_.end(), more_important);
+      std::sort(lower_.begin(), lower_.end(), more_important);
       // First try to reprieve pods whose eviction would violate a PDB.
-      const std::int64_t violations = reprieve(extract_violating(running_, budgets), out.victims);
-      reprieve(running_, out.victims);
+      const std::int64_t violations = reprieve(extract_violating(lower_, budgets), out.victims);
+      reprieve(lower_, out.victims);
       out.compute_cost(violations);
       for (const PodInfoPtr& pod : out.victims) cycle_.add_pod(node_, pod);
     } else {
-      for (const PodInfoPtr& pod : running_) cycle_.add_pod(node_, pod);
+      for (const PodInfoPtr& pod : lower_) cycle_.add_pod(node_, pod);
     }
-    for (const PodInfoPtr& pod : terminating_) cycle_.add_pod(node_, pod);
     return out;
   }
 
@@ -116,8 +112,7 @@ class DryRun {
 
   SchedulingCycle& cycle_;
   NodeInfo& node_;
-  std::vector<PodInfoPtr> terminating_;  // their resources are freed at no cost
-  std::vector<PodInfoPtr> running_;
+  std::vector<PodInfoPtr> lower_;  // the pods of lower priority
 };
 
 struct Candidates {
@@ -146,8 +141,8 @@ Candidates find_candidates(SchedulingCycle& cycle, const std::vector<NodeInfo*>&
     auto* cached = budgets.empty() ? cycle.cached_candidate(node) : nullptr;
     std::shared_ptr<const PreemptionCandidate> candidate = cached != nullptr ? *cached : nullptr;
     if (!candidate) {
-      candidate = std::make_shared<const PreemptionCandidate>(
-          DryRun(cycle, pod, snapshot, node).run(budgets));
+      candidate =
+          std::make_shared<const PreemptionCandidate>(DryRun(cycle, pod, node).run(budgets));
       if (cached != nullptr) *cached = candidate;
     }
     if (!candidate->status.is_success()) {

@@ -24,7 +24,7 @@ using DisruptionBudgets = std::map<api::NamespacedName, DisruptionBudget>;
 
 struct Preemption {
   NodeInfo* node = nullptr;  // null if preemption would not help
-  // The victims, highest priority first. Empty if already terminating pods free enough.
+  // The victims, highest priority first. Some may be terminating already.
   std::vector<PodInfoPtr> victims;
   std::string message;  // why there is no node
 };

@@ -188,6 +188,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
   }
   const std::string& node = preemption.node->name;
   for (const PodInfoPtr& victim : preemption.victims) {
+    if (snapshot_.is_terminating(*victim)) continue;
     if (queue_.contains(victim->uid) && !queue_.elapsed(victim->uid)) {
       // It only waits for its volumes, so it loses its node and is not deleted.
       release_node(victim->uid);
@@ -217,8 +218,9 @@ bool Scheduler::Impl::waits_for_victims(const PodInfo& pod, const ScheduleResult
   const NodeInfo* node = snapshot_.find(pod.nominated_node);
   return node != nullptr && std::ranges::count(result.preemption_nodes, node) > 0 &&
          std::any_of(node->pods.begin(), node->pods.end(), [&](const PodInfoPtr& other) {
-           return other->priority < pod.priority && was_preempted(*other) &&
-                  snapshot_.is_terminating(*other);
+           // The cache may show neither the condition nor the deletion of a new victim.
+           return other->priority < pod.priority && snapshot_.is_terminating(*other) &&
+                  (!other->deleting || was_preempted(*other));
          });
 }
 

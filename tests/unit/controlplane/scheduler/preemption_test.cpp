@@ -84,10 +84,13 @@ TEST_CASE("preemption selects victims") {
     c.budget("a", 0);
     CHECK(c.select_victims(pod("p", 5, "500m")) == "n1: b1");
   }
-  SECTION("nobody more where others are leaving already") {
+  SECTION("a terminating pod counts like any other") {
+    c.snapshot.mark_victim("uid-a1");
     c.snapshot.mark_victim("uid-c1");
-    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1:");
-    CHECK(c.select_victims(pod("p", 5, "1")) == "n1: a1");
+    CHECK(c.select_victims(pod("p", 5, "1")) == "n1: b1 a1");
+    c.snapshot.set_node(*builders::node("n2"));
+    c.snapshot.set_pod(pod("a2", 0, "2", "n2"));
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n2: a2");
   }
 }
 
