@@ -11,6 +11,15 @@ namespace skiff::api {
 inline constexpr std::string_view kDefaultStorageClassAnnotations[] = {
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class"};
+inline constexpr std::string_view kDefaultIngressClassAnnotations[] = {
+    "ingressclass.kubernetes.io/is-default-class"};
+
+// Whether one of `annotations` is "true".
+inline bool is_default_class(metav1::ObjectMeta metadata,
+                             std::span<const std::string_view> annotations) {
+  return std::ranges::any_of(
+      annotations, [&](std::string_view key) { return metadata.annotations()[key] == "true"; });
+}
 
 // Returns the name of the newest of `classes` on which one of `annotations` is "true", or "". Of
 // equally new ones, the first wins. `classes` is a range of Ptr<T>.
@@ -19,8 +28,7 @@ std::string default_class(const Classes& classes, std::span<const std::string_vi
   std::string chosen, latest;
   for (const auto& object : classes) {
     const metav1::ObjectMeta metadata = object->metadata();
-    const auto is_set = [&](std::string_view key) { return metadata.annotations()[key] == "true"; };
-    if (std::ranges::none_of(annotations, is_set)) continue;
+    if (!is_default_class(metadata, annotations)) continue;
     if (!chosen.empty() && metadata.creation_timestamp() <= latest) continue;
     chosen = metadata.name();
     latest = metadata.creation_timestamp();

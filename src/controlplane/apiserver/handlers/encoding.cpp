@@ -95,7 +95,7 @@ Result<ResponseFormat> response_format(const Context& c, WallTime now) {
   if (const api::Subresource* sub = c.resource->subresource(c.info.subresource)) {
     // A Scale or Eviction has no columns of the object it belongs to.
     if (sub->kind == "Scale") {
-      format.resource = scale_resource();
+      format.resource = scale_resource(*c.resource);
     } else if (sub->kind != c.resource->kind) {
       format.resource = {};
     }

@@ -1,4 +1,5 @@
 // Table cells for cluster administration kinds.
+#include <map>
 #include <set>
 
 #include "printers/printers.hpp"
@@ -52,13 +53,14 @@ T first_set(T one, T other) {
 }
 
 std::string quota_usage(corev1::ResourceQuotaStatus status, bool limits) {
-  std::vector<std::string> parts;
+  std::map<std::string_view, std::string> sorted;
   for (const auto [resource, hard] : status.hard()) {
-    if (resource.starts_with("limits") != limits) continue;
-    parts.push_back(std::string(resource) + ": " +
-                    text_or(status.used()[resource].as_string(), "0") + "/" + hard.as_string());
+    if (resource.starts_with("limits.") != limits) continue;
+    sorted[resource] = text_or(status.used()[resource].as_string(), "0") + "/" + hard.as_string();
   }
-  std::sort(parts.begin(), parts.end());
+  std::vector<std::string> parts;
+  for (const auto& [resource, usage] : sorted)
+    parts.push_back(fmt::format("{}: {}", resource, usage));
   return join(parts, ", ");
 }
 
@@ -75,9 +77,11 @@ std::string csr_condition(api::certificatesv1::CertificateSigningRequestStatus s
 Cells node(const Value& o, WallTime now) {
   const corev1::Node node(o);
   const auto info = node.status().node_info();
+  std::string kernel = text_or(info.kernel_version(), kUnknown);
+  if (!info.architecture().empty()) kernel += " (" + info.architecture() + ")";
   return row(name(o), node_status(node), node_roles(node), age(o, now), info.kubelet_version(),
              node_address(node, "InternalIP"), node_address(node, "ExternalIP"),
-             text_or(info.os_image(), kUnknown), text_or(info.kernel_version(), kUnknown),
+             text_or(info.os_image(), kUnknown), std::move(kernel),
              text_or(info.container_runtime_version(), kUnknown));
 }
 
@@ -226,7 +230,7 @@ Cells admission_policy_binding(const Value& o, WallTime now) {
   const auto ref = spec.param_ref();
   std::string parameter(kUnset);
   if (!ref.name().empty()) {
-    parameter = ref.namespace_().empty() ? ref.name() : ref.namespace_() + "/" + ref.name();
+    parameter = text_or(ref.namespace_(), "*") + "/" + ref.name();
   } else if (ref.has_selector()) {
     parameter = label_selector(ref.selector());
   }
@@ -238,7 +242,8 @@ Cells api_service(const Value& o, WallTime now) {
   const auto service = registration.spec().service();
   const auto condition = api::find_condition(registration.status(), "Available");
   std::string available = condition.is_set() ? condition.status() : "Unknown";
-  if (condition.is_set() && available != "True") available += " (" + condition.reason() + ")";
+  if (available != "True" && !condition.reason().empty())
+    available += " (" + condition.reason() + ")";
   return row(name(o), service.is_set() ? service.namespace_() + "/" + service.name() : "Local",
              std::move(available), age(o, now));
 }
@@ -253,14 +258,10 @@ Cells flow_schema(const Value& o, WallTime now) {
 
 Cells priority_level(const Value& o, WallTime now) {
   const auto spec = api::flowcontrolv1::PriorityLevelConfiguration(o).spec();
-  const auto shares = [](auto level) {
-    return level.has_nominal_concurrency_shares() ? Value(level.nominal_concurrency_shares())
-                                                  : Value(kNone);
-  };
   const auto queuing = spec.limited().limit_response().queuing();
   const auto if_queued = [&](std::int64_t n) { return queuing.is_set() ? Value(n) : Value(kNone); };
   return row(name(o), spec.type().str(),
-             spec.has_limited() ? shares(spec.limited()) : shares(spec.exempt()),
+             spec.has_limited() ? Value(spec.limited().nominal_concurrency_shares()) : Value(kNone),
              if_queued(queuing.queues()), if_queued(queuing.hand_size()),
              if_queued(queuing.queue_length_limit()), age(o, now));
 }

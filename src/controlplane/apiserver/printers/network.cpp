@@ -1,6 +1,8 @@
 // Table cells for networking kinds.
-#include "printers/printers.hpp"
+#include <set>
 
+#include "printers/printers.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/lib/base/ip_address.hpp"
@@ -14,10 +16,10 @@ namespace networkingv1 = api::networkingv1;
 // `Status` is that of a Service or an Ingress.
 template <class Status>
 std::string load_balancer_addresses(Status status) {
-  std::vector<std::string> out;
-  for (const auto i : status.load_balancer().ingress())
-    out.push_back(text_or(i.ip(), i.hostname()));
-  return join(out, ",");
+  std::set<std::string> out;
+  for (const auto i : status.load_balancer().ingress()) out.insert(text_or(i.ip(), i.hostname()));
+  out.erase("");
+  return join(std::vector(out.begin(), out.end()), ",");
 }
 
 // The host ports of a local cluster, which its controllers list, in order, if they differ from the
@@ -79,13 +81,17 @@ Cells endpoints(const Value& o, WallTime now) {
       for (const auto a : subset.addresses()) all.push_back(with_port(a.ip(), to_string(p.port())));
     }
   }
-  return row(name(o), or_none(first_few(std::move(all))), age(o, now));
+  const bool none = corev1::Endpoints(o).subsets().empty();
+  return row(name(o), none ? std::string(kNone) : first_few(std::move(all)), age(o, now));
 }
 
 Cells endpoint_slice(const Value& o, WallTime now) {
   const api::discoveryv1::EndpointSlice slice(o);
   std::vector<std::string> ports, addresses;
-  for (const auto p : slice.ports()) ports.push_back(p.has_port() ? to_string(p.port()) : "*");
+  for (const auto p : slice.ports())
+    ports.push_back(p.has_port()   ? to_string(p.port())
+                    : p.has_name() ? std::string(p.name())
+                                   : "*");
   for (const auto endpoint : slice.endpoints()) {
     for (const auto& address : endpoint.addresses()) addresses.push_back(address);
   }
@@ -93,17 +99,27 @@ Cells endpoint_slice(const Value& o, WallTime now) {
              text_or(first_few(std::move(addresses)), kUnset), age(o, now));
 }
 
-Cells ingress(const Value& o, WallTime now) {
-  const networkingv1::Ingress ingress(o);
+// Rules without a host count among those that are not shown.
+std::string ingress_hosts(api::ListView<networkingv1::IngressRule> rules) {
+  constexpr std::size_t kShown = 3;
   std::vector<std::string> hosts;
-  for (const auto rule : ingress.spec().rules()) {
+  for (const auto rule : rules) {
+    if (hosts.size() == kShown) {
+      hosts.resize(rules.size());
+      break;
+    }
     if (!rule.host().empty()) hosts.push_back(rule.host());
   }
+  return text_or(first_few(std::move(hosts), kShown), "*");
+}
+
+Cells ingress(const Value& o, WallTime now) {
+  const networkingv1::Ingress ingress(o);
   const std::vector<std::string> standard = {"80", "443"};
   std::vector<std::string> ports = host_ports(ingress.status(), standard);
   if (ports.empty()) ports = standard;
   return row(name(o), or_none(ingress.spec().ingress_class_name()),
-             text_or(first_few(std::move(hosts)), "*"), load_balancer_addresses(ingress.status()),
+             ingress_hosts(ingress.spec().rules()), load_balancer_addresses(ingress.status()),
              ingress.spec().tls().empty() ? ports[0] : join(ports, ", "), age(o, now));
 }
 
@@ -113,7 +129,10 @@ Cells ingress_class(const Value& o, WallTime now) {
   if (const auto p = spec.parameters(); p.is_set()) {
     parameters = p.kind() + (p.api_group().empty() ? "" : ".") + p.api_group() + "/" + p.name();
   }
-  return row(name(o), spec.controller(), std::move(parameters), age(o, now));
+  const bool is_default =
+      api::is_default_class(api::object_meta(o), api::kDefaultIngressClassAnnotations);
+  return row(name(o) + (is_default ? " (default)" : ""), spec.controller(), std::move(parameters),
+             age(o, now));
 }
 
 Cells network_policy(const Value& o, WallTime now) {

@@ -63,6 +63,7 @@ bool summarize_init_container(corev1::Pod pod, std::size_t index, corev1::Contai
 void summarize_containers(corev1::Pod pod, Summary& s) {
   s.restarts = s.sidecar_restarts;
   bool running = false;
+  std::string failure;
   const auto statuses = pod.status().container_statuses();
   for (std::size_t i = statuses.size(); i-- > 0;) {
     s.restarts.add(statuses[i]);
@@ -71,12 +72,18 @@ void summarize_containers(corev1::Pod pod, Summary& s) {
       s.reason = state.waiting().reason();
     } else if (state.has_terminated()) {
       s.reason = termination_reason(state.terminated());
+      if (state.terminated().exit_code() != 0) failure = s.reason;
     } else if (statuses[i].ready() && state.has_running()) {
       running = true;
       ++s.ready;
     }
   }
-  if (s.reason == "Completed" && running) s.reason = api::is_ready(pod) ? "Running" : "NotReady";
+  if (s.reason != "Completed") return;
+  if (running && api::is_ready(pod)) {
+    s.reason = "Running";
+  } else if (running || !failure.empty()) {
+    s.reason = text_or(failure, "NotReady");
+  }
 }
 
 Summary summarize(corev1::Pod pod) {

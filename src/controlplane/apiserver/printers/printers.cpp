@@ -5,33 +5,47 @@
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
+namespace {
 
-api::ResourcePtr scale_resource() {
-  static constexpr api::Column kColumns[] = {
-      {"Name", "string", "name", "Name must be unique within a namespace.", 0},
-      {"Desired", "integer", "", "Desired number of replicas.", 0},
-      {"Available", "integer", "", "Current number of replicas.", 0},
-      {"Age", "string", "", "How long ago the object was created.", 0},
-  };
-  static const api::Resource scale = [] {
+constexpr api::Column kNameColumn{"Name", "string", "name",
+                                  "Name must be unique within a namespace.", 0};
+constexpr api::Column kAgeColumn{"Age", "string", "", "How long ago the object was created.", 0};
+
+}  // namespace
+
+api::ResourcePtr scale_resource(const api::Resource& scaled) {
+  constexpr api::Column kDesired{"Desired", "integer", "", "Desired number of replicas.", 0};
+  constexpr api::Column kAvailable{"Available", "integer", "", "Current number of replicas.", 0};
+  static constexpr api::Column kBuiltInColumns[] = {
+      {"Name", "string", "", kNameColumn.description, 0}, kDesired, kAvailable, kAgeColumn};
+  static constexpr api::Column kCustomColumns[] = {
+      kNameColumn, kDesired, kAvailable, {"Age", "date", "", kAgeColumn.description, 0}};
+  const auto with = [](std::span<const api::Column> columns) {
     api::Resource r;
     r.kind = "Scale";
-    r.columns = kColumns;
+    r.columns = columns;
     return r;
-  }();
-  return &scale;
+  };
+  static const api::Resource built_in = with(kBuiltInColumns), custom = with(kCustomColumns);
+  return scaled.custom ? &custom : &built_in;
 }
 
 std::span<const api::Column> columns_of(const api::Resource& resource) {
-  static const api::Column plain[] = {
-      {"Name", "string", "name", "Name must be unique within a namespace.", 0},
-      {"Created At", "date", "", "When the object was created.", 0},
-  };
-  static const api::Column hooks[] = {
-      {"Name", "string", "name", "Name must be unique within a namespace.", 0},
-      {"Webhooks", "integer", "", "How many webhooks are configured.", 0},
-      {"Age", "string", "", "How long ago the object was created.", 0},
-  };
+  static constexpr api::Column plain[] = {
+      kNameColumn, {"Created At", "date", "", "When the object was created.", 0}};
+  static constexpr api::Column hooks[] = {
+      kNameColumn, {"Webhooks", "integer", "", "How many webhooks are configured.", 0}, kAgeColumn};
+  static constexpr api::Column drivers[] = {
+      kNameColumn,
+      {"AttachRequired", "boolean", "", "Whether volumes have to be attached.", 0},
+      {"PodInfoOnMount", "boolean", "", "Whether the driver is told about the pod.", 0},
+      {"StorageCapacity", "boolean", "", "Whether the scheduler considers capacity.", 0},
+      {"TokenRequests", "string", "", "The audiences of the driver's tokens.", 0},
+      {"RequiresRepublish", "boolean", "", "Whether volumes are published periodically.", 0},
+      {"Modes", "string", "", "The supported lifecycles of volumes.", 0},
+      kAgeColumn};
+  if (resource.is("storage.k8s.io", "csidrivers")) return drivers;
+  if (resource.is("storage.k8s.io", "csistoragecapacities")) return plain;
   if (!resource.columns.empty()) return resource.columns;
   if (resource.kind.ends_with("WebhookConfiguration")) return hooks;
   return plain;
@@ -48,6 +62,17 @@ std::function<Printer> printer_of(const api::Resource& resource) {
   return [](const Value& o, WallTime) {
     return row(name(o), api::object_meta(o).creation_timestamp());
   };
+}
+
+std::string_view row_conditions(const api::Resource& resource, const api::Value& object) {
+  if (!resource.is("", "pods")) return {};
+  const auto& phase = api::corev1::Pod(object).status().phase();
+  if (phase == "Succeeded") {
+    return R"([{"type":"Completed","status":"True","reason":"Succeeded",)"
+           R"("message":"The pod has completed successfully."}])";
+  }
+  if (phase != "Failed") return {};
+  return R"([{"type":"Completed","status":"True","reason":"Failed","message":"The pod failed."}])";
 }
 
 namespace print {

@@ -18,10 +18,12 @@ using Printer = Cells(const api::Value& object, WallTime now);
 
 // The columns of a kind; name and creation time for kinds that have none of their own.
 std::span<const api::Column> columns_of(const api::Resource& resource);
-// The kind and columns of a Scale, which has no resource of its own.
-api::ResourcePtr scale_resource();
+// The kind and columns of the Scale of `scaled`, which has no resource of its own.
+api::ResourcePtr scale_resource(const api::Resource& scaled);
 // The result refers to `resource`.
 std::function<Printer> printer_of(const api::Resource& resource);
+// The conditions of the object's row, as JSON with static lifetime; "" if it has none.
+std::string_view row_conditions(const api::Resource& resource, const api::Value& object);
 
 namespace print {
 

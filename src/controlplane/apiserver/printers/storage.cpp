@@ -1,6 +1,7 @@
 // Table cells for storage kinds.
 #include "printers/printers.hpp"
 
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/api/volume_match.hpp"
@@ -41,15 +42,16 @@ Cells claim(const Value& o, WallTime now) {
   const auto spec = claim.spec();
   const auto bound = spec.volume_name().empty() ? api::absent<corev1::PersistentVolumeClaimStatus>()
                                                 : claim.status();
-  return row(name(o), volume_phase(claim), spec.volume_name(),
-             bound.capacity()["storage"].as_string(), api::access_modes_text(bound.access_modes()),
-             api::storage_class_of(claim), attributes_class(spec), age(o, now),
-             text_or(spec.volume_mode().str(), kUnset));
+  return row(
+      name(o), volume_phase(claim), spec.volume_name(),
+      text_or(bound.capacity()["storage"].as_string(), spec.volume_name().empty() ? "" : "0"),
+      api::access_modes_text(bound.access_modes()), api::storage_class_of(claim),
+      attributes_class(spec), age(o, now), text_or(spec.volume_mode().str(), kUnset));
 }
 
 Cells storage_class(const Value& o, WallTime now) {
   const storagev1::StorageClass c(o);
-  const bool is_default = c.annotations()["storageclass.kubernetes.io/is-default-class"] == "true";
+  const bool is_default = api::is_default_class(c.metadata(), api::kDefaultStorageClassAnnotations);
   return row(name(o) + (is_default ? " (default)" : ""), c.provisioner(),
              text_or(c.reclaim_policy().str(), "Delete"),
              text_or(c.volume_binding_mode().str(), "Immediate"), c.allow_volume_expansion(),
@@ -71,15 +73,16 @@ Cells csi_node(const Value& o, WallTime now) {
   return row(name(o), storagev1::CSINode(o).spec().drivers().size(), age(o, now));
 }
 
-Cells csi_driver(const Value& o, WallTime) {
+Cells csi_driver(const Value& o, WallTime now) {
   const auto spec = storagev1::CSIDriver(o).spec();
+  std::vector<std::string> audiences, modes;
+  for (const auto request : spec.token_requests()) audiences.push_back(request.audience());
+  for (const Value& mode : spec.volume_lifecycle_modes().json().items())
+    modes.push_back(mode.as_string());
   return row(name(o), !spec.has_attach_required() || spec.attach_required(),
-             spec.pod_info_on_mount(), spec.storage_capacity());
-}
-
-Cells csi_capacity(const Value& o, WallTime) {
-  const storagev1::CSIStorageCapacity c(o);
-  return row(name(o), c.storage_class_name(), c.capacity().as_string_or(kUnset));
+             spec.pod_info_on_mount(), spec.storage_capacity(),
+             audiences.empty() ? std::string(kUnset) : join(audiences, ","),
+             spec.requires_republish(), or_none(join(modes, ",")), age(o, now));
 }
 
 Cells resource_claim(const Value& o, WallTime now) {
@@ -95,8 +98,7 @@ Cells resource_claim(const Value& o, WallTime now) {
 
 Cells resource_slice(const Value& o, WallTime now) {
   const auto spec = api::resourcev1::ResourceSlice(o).spec();
-  return row(name(o), text_or(spec.node_name(), kUnset), spec.driver(), spec.pool().name(),
-             age(o, now));
+  return row(name(o), spec.node_name(), spec.driver(), spec.pool().name(), age(o, now));
 }
 
 }  // namespace
@@ -109,7 +111,6 @@ constexpr KindPrinters kStorageKinds = {
     {"VolumeAttachment", volume_attachment},
     {"CSINode", csi_node},
     {"CSIDriver", csi_driver},
-    {"CSIStorageCapacity", csi_capacity},
     {"ResourceClaim", resource_claim},
     {"ResourceSlice", resource_slice},
 };

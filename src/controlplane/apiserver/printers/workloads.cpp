@@ -7,6 +7,7 @@
 #include "skiff/api/views/autoscaling_v2.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/policy.hpp"
+#include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -78,49 +79,30 @@ std::string current_and_target(autoscalingv2::MetricValueStatus current,
          "/" + (average ? target.average_value() : target.value()).as_string();
 }
 
-std::string metric_cell(autoscalingv2::MetricSpec metric,
-                        api::ListView<autoscalingv2::MetricStatus> statuses) {
-  const auto status = [&](auto same_source) {
-    return statuses.find_if(
-        [&](auto s) { return s.type() == metric.type().str() && same_source(s); });
-  };
-  if (const auto r = metric.resource(); r.is_set()) {
-    const auto found = status([&](auto s) { return s.resource().name() == r.name(); });
-    return r.name() + ": " + current_and_target(found.resource().current(), r.target());
-  }
-  if (const auto r = metric.container_resource(); r.is_set()) {
-    const auto found = status([&](auto s) {
-      return s.container_resource().name() == r.name() &&
-             s.container_resource().container() == r.container();
-    });
-    return r.name() + ": " + current_and_target(found.container_resource().current(), r.target());
-  }
-  const auto named = [&](auto source_of) {
-    const auto source = source_of(metric);
-    const auto found =
-        status([&](auto s) { return source_of(s).metric().name() == source.metric().name(); });
-    const bool average = !metric.has_pods() && source.target().has_average_value() &&
-                         !source.target().has_average_utilization();
-    return current_and_target(source_of(found).current(), source.target()) +
-           (average ? " (avg)" : "");
-  };
-  if (metric.has_pods()) return named([](auto m) { return m.pods(); });
-  if (metric.has_object()) return named([](auto m) { return m.object(); });
-  return named([](auto m) { return m.external(); });
+std::string metric_cell(autoscalingv2::MetricSpec metric, autoscalingv2::MetricStatus status) {
+  if (const auto r = metric.resource(); r.is_set())
+    return r.name() + ": " + current_and_target(status.resource().current(), r.target());
+  if (const auto r = metric.container_resource(); r.is_set())
+    return r.name() + ": " + current_and_target(status.container_resource().current(), r.target());
+  if (metric.has_pods()) return current_and_target(status.pods().current(), metric.pods().target());
+  const auto target = metric.has_object() ? metric.object().target() : metric.external().target();
+  const auto current =
+      metric.has_object() ? status.object().current() : status.external().current();
+  const bool average = target.has_average_value() && !target.has_average_utilization();
+  return current_and_target(current, target) + (average ? " (avg)" : "");
 }
 
-// `o` is of either version. For autoscaling/v1, only that version's fields are shown.
-std::string autoscaler_targets(const Value& o) {
-  const api::autoscalingv1::HorizontalPodAutoscaler v1(o);
-  if (v1.spec().has_target_cpu_utilization_percentage()) {
-    return "cpu: " + utilization(v1.status().has_current_cpu_utilization_percentage(),
-                                 v1.status().current_cpu_utilization_percentage(),
-                                 v1.spec().target_cpu_utilization_percentage());
-  }
-  const autoscalingv2::HorizontalPodAutoscaler v2(o);
+// `o` is of either version. As upstream, a metric and its status are paired by their position.
+std::string autoscaler_targets(Value o) {
+  const auto version = [](std::string_view name) {
+    return api::find_resource("autoscaling", name, "horizontalpodautoscalers");
+  };
+  if (api::metav1::TypeMeta(o).api_version() == "autoscaling/v1")
+    registry::convert(*version("v1"), *version("v2"), o);
+  const autoscalingv2::HorizontalPodAutoscaler hpa(o);
   std::vector<std::string> parts;
-  for (const auto m : v2.spec().metrics())
-    parts.push_back(metric_cell(m, v2.status().current_metrics()));
+  for (const auto metric : hpa.spec().metrics())
+    parts.push_back(metric_cell(metric, hpa.status().current_metrics()[parts.size()]));
   return or_none(first_few(std::move(parts), 2, ", "));
 }
 

@@ -101,6 +101,9 @@ http::Buffers table(const ResponseFormat& format, const Value& metadata,
     const std::size_t before = text.size();
     text += &item == items.data() ? R"({"cells":)" : R"(,{"cells":)";
     api::append_json(text, Value::array(std::move(cells)));
+    if (const auto conditions = row_conditions(*format.resource, object->root());
+        !conditions.empty())
+      text.append(R"(,"conditions":)").append(conditions);
     charge_output(text.size() - before);
     if (format.include != IncludeObject::none) {
       out.emplace_back(text.append(R"(,"object":)").append(prefix));

@@ -12,9 +12,6 @@
 namespace skiff::registry::admission {
 namespace {
 
-constexpr std::string_view kDefaultIngressClassAnnotations[] = {
-    "ingressclass.kubernetes.io/is-default-class"};
-
 std::string default_class(const Core& core, std::string_view group, std::string_view plural,
                           std::span<const std::string_view> annotations) {
   std::vector<api::Ptr<api::metav1::PartialObjectMetadata>> classes;
@@ -78,7 +75,7 @@ Result<void> default_ingress_class(Call& call, Value& doc) {
     return {};
   }
   const std::string chosen = default_class(call.core, "networking.k8s.io", "ingressclasses",
-                                           kDefaultIngressClassAnnotations);
+                                           api::kDefaultIngressClassAnnotations);
   if (!chosen.empty()) ingress.spec().set_ingress_class_name(chosen);
   return {};
 }

@@ -78,6 +78,10 @@ TEST_CASE("table output shows a pod's status reason") {
       {R"("spec":{"containers":[{"name":"c"}]},"status":{"phase":"Pending","conditions":[
           {"type":"PodScheduled","status":"False","reason":"SchedulingGated"}]}})",
        "p|0/1|SchedulingGated|0|60m|<none>|<none>|<none>|<none>"},
+      {R"("spec":{"containers":[{"name":"c"},{"name":"d"}]},"status":{"phase":"Failed","containerStatuses":[
+          {"name":"c","state":{"terminated":{"exitCode":0,"reason":"Completed"}}},
+          {"name":"d","state":{"terminated":{"exitCode":1,"reason":"Error"}}}]}})",
+       "p|0/2|Error|0|60m|<none>|<none>|<none>|<none>"},
   };
   for (const auto& [rest, cells] : cases) {
     INFO(rest);
@@ -113,10 +117,10 @@ TEST_CASE("table output for other kinds") {
        R"({"metadata":{"name":"n","labels":{"node-role.kubernetes.io/control-plane":"",
           "node-role.kubernetes.io/worker":""}},"spec":{"unschedulable":true},"status":{"conditions":[
           {"type":"Ready","status":"True"}],"nodeInfo":{"kubeletVersion":"v1","osImage":"Debian",
-          "kernelVersion":"6","containerRuntimeVersion":"skiff://1"},"addresses":[
+          "kernelVersion":"6","architecture":"arm","containerRuntimeVersion":"skiff://1"},"addresses":[
           {"type":"InternalIP","address":"10.0.0.9"}]}})",
-       "n|Ready,SchedulingDisabled|control-plane,worker|<unknown>|v1|10.0.0.9|<none>|Debian|6|"
-       "skiff://1"},
+       "n|Ready,SchedulingDisabled|control-plane,worker|<unknown>|v1|10.0.0.9|<none>|Debian|"
+       "6 (arm)|skiff://1"},
       {"", "v1", "events",
        R"({"metadata":{"name":"e"},"involvedObject":{"kind":"Pod","name":"p","fieldPath":"f"},
           "type":"Warning","reason":"Failed","message":" no\n","count":4,"source":{"component":"c",
@@ -152,6 +156,45 @@ TEST_CASE("table output for other kinds") {
        "r|2026-01-01T00:00:00Z"},
       {"admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations",
        R"({"metadata":{"name":"w"},"webhooks":[{},{}]})", "w|2|<unknown>"},
+  };
+  for (const Case& c : cases) {
+    INFO(c.plural << " " << c.json);
+    CHECK(row_of(c.group, c.plural, c.version, c.json) == c.cells);
+  }
+}
+
+TEST_CASE("table output for unusual objects") {
+  const Case cases[] = {
+      {"", "v1", "services",
+       R"({"spec":{"type":"LoadBalancer"},"status":{"loadBalancer":{"ingress":[
+          {"ip":"2.0.0.1"},{},{"ip":"1.0.0.1"},{"ip":"2.0.0.1"}]}}})",
+       "LoadBalancer|<none>|1.0.0.1,2.0.0.1|<none>|<unknown>|<none>"},
+      {"", "v1", "endpoints", R"({"metadata":{"name":"e"},"subsets":[{"ports":[{"port":1}]}]})",
+       "e||<unknown>"},
+      {"discovery.k8s.io", "v1", "endpointslices",
+       R"({"addressType":"IPv4","ports":[{"name":"web"},{}]})", "IPv4|web,*|<unset>|<unknown>"},
+      {"networking.k8s.io", "v1", "ingresses",
+       R"({"spec":{"rules":[{"host":"a"},{},{"host":"b"},{"host":"c"},{}]}})",
+       "<none>|a,b,c + 2 more...||80|<unknown>"},
+      {"networking.k8s.io", "v1", "ingressclasses",
+       R"({"metadata":{"name":"c","annotations":{
+          "ingressclass.kubernetes.io/is-default-class":"true"}},"spec":{"controller":"a.io/b"}})",
+       "c (default)|a.io/b|<none>|<unknown>"},
+      {"storage.k8s.io", "v1", "storageclasses",
+       R"({"metadata":{"name":"c","annotations":{
+          "storageclass.beta.kubernetes.io/is-default-class":"true"}},"provisioner":"p"})",
+       "c (default)|p|Delete|Immediate|false|<unknown>"},
+      {"storage.k8s.io", "v1", "csidrivers",
+       R"({"spec":{"tokenRequests":[{"audience":"a"}],"volumeLifecycleModes":["Ephemeral"]}})",
+       "true|false|false|a|false|Ephemeral|<unknown>"},
+      {"", "v1", "persistentvolumeclaims",
+       R"({"spec":{"volumeName":"v"},"status":{"phase":"Pending"}})",
+       "Pending|v|0|||<unset>|<unknown>|<unset>"},
+      {"", "v1", "resourcequotas",
+       R"({"status":{"hard":{"services.nodeports":"1","services":"2","limits.cpu":"3"}}})",
+       "services: 0/2, services.nodeports: 0/1|limits.cpu: 0/3|<unknown>"},
+      {"admissionregistration.k8s.io", "v1", "validatingadmissionpolicybindings",
+       R"({"spec":{"policyName":"p","paramRef":{"name":"a"}}})", "p|*/a|<unknown>"},
   };
   for (const Case& c : cases) {
     INFO(c.plural << " " << c.json);
