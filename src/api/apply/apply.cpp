@@ -153,13 +153,9 @@ void take_ownership(const FieldWrite& write, Changes& changes, Managers& manager
   keep_if(managers, [&](Manager& m) {
     const Difference* difference = changes.difference_in(m.api_version);
     if (!difference) return false;
-    if (converts_by_crd(write)) {
-      // A manager may own fields that the object lacks, and keeps them when their parent is added.
-      reconcile_with_schema(m.fields, Shape::of(*type_in(write, m.api_version)));
-      m.fields.subtract(difference->changed);
-    } else {
-      m.fields.subtract_trees(difference->changed);
-    }
+    // A manager may own fields that the object lacks, and keeps them when their parent is added.
+    reconcile_with_schema(m.fields, Shape::of(*type_in(write, m.api_version)));
+    m.fields.subtract(difference->changed);
     m.fields.subtract(difference->removed);
     return !m.fields.empty() || !m.unparsed_fields.empty();
   });

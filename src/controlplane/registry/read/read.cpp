@@ -473,6 +473,11 @@ const Value& value_at(const Value& root, const std::vector<std::string>& path) {
 
 }  // namespace
 
+const std::vector<std::string>& replicas_path(const api::Resource& resource) {
+  static const std::vector<std::string> kBuiltInPath = {"spec", "replicas"};
+  return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
+}
+
 Result<bool> has_replicas(const api::Resource& resource, const ItemPtr& item) {
   if (!resource.custom) return true;
   const std::vector<std::string>& path = resource.custom->spec_replicas;

@@ -25,6 +25,8 @@ Result<Revision> parse_revision(std::string_view text);
 
 // The autoscaling/v1 Scale of a workload.
 ItemPtr scale_of(const api::Resource& resource, const ItemPtr& item);
+// The path of the replica count in the object behind a Scale. Empty if a CRD's version has none.
+const std::vector<std::string>& replicas_path(const api::Resource& resource);
 // Whether the object behind a Scale has a desired count, which a custom object may lack. Fails with
 // internal if setting one would overwrite other content.
 Result<bool> has_replicas(const api::Resource& resource, const ItemPtr& item);

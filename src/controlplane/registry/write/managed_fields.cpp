@@ -1,10 +1,13 @@
 #include "write/managed_fields.hpp"
 
 #include "core/errors.hpp"
+#include "read/read.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/api/scale_managers.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "storage/conversion.hpp"
+#include "storage/custom_versions.hpp"
 #include "storage/keys.hpp"
 #include "write/manager_versions.hpp"
 
@@ -40,7 +43,11 @@ std::string_view manager_of(const WriteContext& context) {
   if (!context.user) return "kube-apiserver";
   const std::string_view user = context.user->name;
   if (user.starts_with("system:node:")) return "kubelet";
-  if (user.starts_with("system:serviceaccount:kube-system:")) return "kube-controller-manager";
+  if (user.starts_with("system:serviceaccount:kube-system:")) {
+    const bool in_server = user.ends_with(":customresourcedefinition-controller") ||
+                           user.ends_with(":apiservice-controller");
+    return in_server ? "kube-apiserver" : "kube-controller-manager";
+  }
   constexpr std::string_view kSystem = "system:kube-";
   return user.starts_with(kSystem) ? user.substr(kSystem.size() - 5) : std::string_view();
 }
@@ -67,7 +74,7 @@ struct FieldWriteState {
     write.api_version = api_version;
     write.manager = manager_of(context);
     write.subresource = target.subresource;
-    if (target.subresource != "scale") write.now = now;  // upstream records no time for scaling
+    write.now = now;
     write.ignored = ignored;
     write.keep_given = context.keep_managed_fields;
     write.versions = &versions;
@@ -93,6 +100,34 @@ const Value* live_document(const api::Resource& served, const Plan& plan, Value&
 
 std::string_view managed_fields_before(const Plan& plan) {
   return plan.replaces ? object_of(plan.replaces)->managed_fields() : "";
+}
+
+// As upstream, scaling records no time.
+api::FieldWrite scale_write(const Target& target, const WriteContext& context) {
+  api::FieldWrite write;
+  write.type = target.resource->subresource("scale")->type;
+  write.kind = "Scale";
+  write.api_version = "autoscaling/v1";
+  write.manager = manager_of(context);
+  write.subresource = target.subresource;
+  return write;
+}
+
+api::ReplicasPaths replicas_paths(const api::Resource& served) {
+  return [&served](std::string_view api_version) -> const std::vector<std::string>* {
+    if (!served.custom)
+      return api_version == api::api_version_of(served) ? &replicas_path(served) : nullptr;
+    const api::Resource* version = find_version(served, api_version);
+    return version ? &replicas_path(*version) : nullptr;
+  };
+}
+
+Result<void> set_scale_managers(const api::Resource& served, std::string_view of_scale,
+                                Plan& plan) {
+  SKIFF_TRY(plan.managed_fields,
+            api::with_managers_of_scale(managed_fields_before(plan), of_scale,
+                                        api::api_version_of(served), replicas_paths(served)));
+  return {};
 }
 
 }  // namespace
@@ -156,6 +191,33 @@ Result<void> apply_configuration(const Core& core, const Target& target,
     plan.document = std::move(applied.document);
     plan.managed_fields = std::move(applied.managed_fields);
     return {};
+  });
+}
+
+Result<void> track_scale(const Target& target, const WriteContext& context, Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const ObjectPtr live = object_of(scale_of(served, plan.replaces));
+  return offload([&]() -> Result<void> {
+    SKIFF_TRY(const std::string before,
+              api::managers_of_scale(managed_fields_before(plan), replicas_paths(served)));
+    const auto after = api::track_fields(scale_write(target, context), &live->root(), before,
+                                         Value(), plan.document);
+    return after ? set_scale_managers(served, *after, plan) : Result<void>();
+  });
+}
+
+Result<void> apply_to_scale(const Target& target, const WriteContext& context, const Value& config,
+                            Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const ObjectPtr live = object_of(scale_of(served, plan.replaces));
+  return offload([&]() -> Result<void> {
+    SKIFF_TRY(const std::string before,
+              api::managers_of_scale(managed_fields_before(plan), replicas_paths(served)));
+    SKIFF_TRY(api::Applied applied,
+              api::apply_configuration(scale_write(target, context), &live->root(), before, config,
+                                       context.force));
+    plan.document = std::move(applied.document);
+    return set_scale_managers(served, applied.managed_fields, plan);
   });
 }
 

@@ -20,6 +20,12 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
 Result<void> apply_configuration(const Core& core, const Target& target,
                                  const WriteContext& context, const Value& config, Plan& plan);
 
+// Like these two, if plan.document is the Scale of plan.replaces. plan.managed_fields is still
+// that of the scaled object.
+Result<void> track_scale(const Target& target, const WriteContext& context, Plan& plan);
+Result<void> apply_to_scale(const Target& target, const WriteContext& context, const Value& config,
+                            Plan& plan);
+
 // The managedFields to commit with plan.document.
 std::string_view managed_fields_after(const Plan& plan);
 

@@ -17,8 +17,6 @@ class ManagerVersions final : public api::KindVersions {
 
  private:
   const api::Resource* find(std::string_view api_version) const;
-  Value convert_replicas(const Value& doc, const api::Resource& from,
-                         const api::Resource& to) const;
 
   const Target& target_;
   Plan& plan_;

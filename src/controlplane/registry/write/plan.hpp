@@ -117,10 +117,9 @@ Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
 Result<void> draft_token(Core& core, Write& write, Plan& plan);
 // plan.document is a decoded Scale whose replica count is written to plan.replaces.
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
-// Server-side apply of a Scale: an apply to the replica count of the scaled object. Then
-// plan.document is the resulting Scale.
-Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
-                         const Value& scale, Plan& plan);
+// Server-side apply of a Scale. Then plan.document is the resulting Scale.
+Result<void> apply_scale(const Target& target, const WriteContext& context, const Value& scale,
+                         Plan& plan);
 
 // The PodDisruptionBudgets that select `pod`.
 std::vector<ItemPtr> budgets_of(const Core& core, api::corev1::Pod pod);

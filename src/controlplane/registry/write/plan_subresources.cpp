@@ -7,7 +7,6 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/null_fields.hpp"
-#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/custom_versions.hpp"
@@ -101,27 +100,6 @@ Result<void> bind_token(const Core& core, const Target& target,
   return {};
 }
 
-// Returns the path of the replica count in the object behind a Scale.
-const std::vector<std::string>& replicas_path(const api::Resource& resource) {
-  static const std::vector<std::string> kBuiltInPath = {"spec", "replicas"};
-  return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
-}
-
-// Whether a field manager owns the replica count, at its path in that manager's version.
-bool has_managed_replicas(const api::Resource& served, const store::Item& item) {
-  const Result<Value> entries = api::parse_stored_json(managed_fields_of(item));
-  if (!entries) return false;
-  for (const auto entry : api::ListView<api::metav1::ManagedFieldsEntry>(*entries)) {
-    const api::Resource* version =
-        served.custom ? find_version(served, entry.api_version()) : &served;
-    if (!version || replicas_path(*version).empty()) continue;
-    const Value* fields = &entry.fields_v1();
-    for (const std::string& name : replicas_path(*version)) fields = &(*fields)["f:" + name];
-    if (fields->is_object()) return true;
-  }
-  return false;
-}
-
 // As upstream, a patch finds this count in the Scale of an object that has none.
 constexpr std::int64_t kNoReplicas = INT32_MIN;
 
@@ -139,34 +117,12 @@ Result<Value> scale_to_patch(const api::Resource& served, const ItemPtr& item) {
   return scale;
 }
 
-Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
-                         const Value& request, Plan& plan) {
-  const Scale scale(request);
-  const api::Resource& served = *target.resource;
-  if (scale.kind() != "Scale" || scale.api_version() != "autoscaling/v1") {
-    return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
-  }
-  if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
-  SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root()));
-  Value config;
-  api::edit<api::metav1::PartialObjectMetadata>(config)
-      .set_api_version(api::api_version_of(served))
-      .set_kind(served.kind)
-      .set_metadata(scale.metadata());
-  SKIFF_TRY(const bool has_count, has_replicas(served, plan.replaces));
-  if (!has_count && scale.spec().json()[kReplicas].is_null()) return missing_replicas(served);
-  // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
-  if (const Value& replicas = scale.spec().json()[kReplicas]; !replicas.is_null()) {
-    Value* at = &config;
-    for (const std::string& name : replicas_path(served)) at = &at->member(name);
-    *at = replicas;
-  }
-  SKIFF_CHECK(apply_configuration(core, target, context, config, plan));
-  const Value* at = &plan.document;
-  for (const std::string& name : replicas_path(served)) at = &(*at)[name];
-  const std::int64_t replicas = at->as_int();
-  plan.document = object_of(scale_of(served, plan.replaces))->root();
-  api::edit<Scale>(plan.document).spec().set_replicas(replicas);
+Result<void> apply_scale(const Target& target, const WriteContext& context, const Value& request,
+                         Plan& plan) {
+  SKIFF_TRY(const bool has_count, has_replicas(*target.resource, plan.replaces));
+  SKIFF_CHECK(apply_to_scale(target, context, request, plan));
+  if (!has_count && Scale(request).spec().json()[kReplicas].is_null())
+    return missing_replicas(*target.resource);
   return {};
 }
 
@@ -176,12 +132,13 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const std::int64_t replicas = Scale(plan.document).spec().replicas();
   SKIFF_TRY(const bool has_count, has_replicas(*target.resource, item));
   if (!has_count && replicas == kNoReplicas) return missing_replicas(*target.resource);
-  api::FieldErrors problems;
-  if (!target.resource->custom)
+  if (!target.resource->custom) {
+    api::FieldErrors problems;
     api::validate_metadata(*target.resource, plan.document, nullptr, problems);
-  if (replicas < 0)
-    problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
-  if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
+    if (replicas < 0)
+      problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
+    if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
+  }
   const ObjectPtr old = object_of(item);
   Value doc = old->root();
   Value* at = &doc;
@@ -205,17 +162,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
     SKIFF_CHECK(offload([&] { return api::decode(*call.resource.type, doc, nullptr); }));
     if (is_storage_version(call.resource)) SKIFF_CHECK(set_defaults(call.resource, doc));
   }
-  Plan changed;
-  changed.replaces = item;
-  changed.decoded = old;
-  changed.document = std::move(doc);
-  changed.managed_fields = plan.managed_fields;
-  // Upstream tracks the Scale as an object of its own, and so only once it has a manager.
-  if (!changed.managed_fields && has_managed_replicas(*target.resource, *item)) {
-    SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
-  }
-  plan.op = put_op(call.resource, item->key, changed.document, managed_fields_after(changed),
-                   item->modified);
+  plan.op = put_op(call.resource, item->key, doc, managed_fields_after(plan), item->modified);
   plan.render = to_scale;
   return {};
 }

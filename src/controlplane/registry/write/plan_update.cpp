@@ -269,7 +269,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   if (target.subresource == "scale") {
     plan.is_object = false;
     plan.finish = finish_scale;
-    return {};
+    return plan.managed_fields ? Result<void>() : track_scale(target, context, plan);
   }
   SKIFF_CHECK(set_defaults(served, doc));
   // Before field tracking: what the client's encoding or version lost is not a change.
@@ -507,7 +507,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
       return errors::not_found(served, target.name);
     }
     const bool scale = target.subresource == "scale";
-    SKIFF_CHECK(scale ? apply_scale(core, target, context, patch, plan)
+    SKIFF_CHECK(scale ? apply_scale(target, context, patch, plan)
                       : apply_configuration(core, target, context, patch, plan));
     if (!plan.replaces) return draft_new(core, target, context, plan, &write);
   } else if (!plan.replaces) {
