@@ -205,6 +205,8 @@ std::set<int> named_node_ports(Spec spec) {
   return out;
 }
 
+std::string node_port_field(std::size_t i) { return fmt::format("spec.ports[{}].nodePort", i); }
+
 Result<int> allocate_port(const ServiceWrite& service, std::string_view field, int requested,
                           const std::set<int>& held) {
   Call& call = service.call;
@@ -218,26 +220,50 @@ Result<int> allocate_port(const ServiceWrite& service, std::string_view field, i
   return service.reject(field, requested, cause);
 }
 
-// Ports with the same number, such as for TCP and UDP, share a node port. `old` may be unset.
+// In a new Service, ports with the same number, such as for TCP and UDP, share a node port unless
+// they name different ones. No others may share one.
+Result<void> allocate_first_node_ports(const ServiceWrite& service, std::set<int>& held) {
+  std::map<std::int64_t, int> named, allocated;
+  for (const auto port : service.spec.ports()) {
+    if (port.node_port() != 0) named.emplace(port.port(), static_cast<int>(port.node_port()));
+  }
+  const auto ports = service.edit.ports().items();
+  for (std::size_t i = 0; i < ports.size(); ++i) {
+    const std::int64_t number = ports[i].view().port();
+    int node_port = static_cast<int>(ports[i].view().node_port());
+    if (node_port == 0 && !needs_node_ports(service.spec)) continue;
+    int& shared = allocated[number];
+    if (node_port == 0) node_port = shared != 0 ? shared : named[number];
+    if (node_port == 0 || node_port != shared) {
+      SKIFF_TRY(node_port, allocate_port(service, node_port_field(i), node_port, held));
+      held.insert(node_port);
+    }
+    if (shared == 0) shared = node_port;
+    ports[i].set_node_port(node_port);
+  }
+  return {};
+}
+
+// In an update, each port that names no node port gets its own.
+Result<void> update_node_ports(const ServiceWrite& service, std::set<int>& held) {
+  const auto ports = service.edit.ports().items();
+  for (std::size_t i = 0; i < ports.size(); ++i) {
+    const int requested = static_cast<int>(ports[i].view().node_port());
+    if (requested == 0 ? !needs_node_ports(service.spec) : held.contains(requested)) continue;
+    SKIFF_TRY(const int node_port, allocate_port(service, node_port_field(i), requested, held));
+    held.insert(node_port);
+    ports[i].set_node_port(node_port);
+  }
+  return {};
+}
+
+// `old` is unset on create.
 Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
   if (!may_have_node_ports(service.spec)) return {};
   // An ExternalName Service may name node ports without holding them.
   std::set<int> held = may_have_node_ports(old) ? traffic_node_ports(old) : std::set<int>();
-  std::map<std::int64_t, int> by_port;
-  const auto ports = service.edit.ports().items();
-  for (std::size_t i = 0; i < ports.size(); ++i) {
-    const std::int64_t number = ports[i].view().port();
-    int requested = static_cast<int>(ports[i].view().node_port());
-    if (requested == 0 && !needs_node_ports(service.spec)) continue;
-    if (requested == 0 && by_port.contains(number)) requested = by_port[number];
-    if (requested == 0 || !held.contains(requested)) {
-      SKIFF_TRY(requested,
-                allocate_port(service, fmt::format("spec.ports[{}].nodePort", i), requested, held));
-      held.insert(requested);
-    }
-    by_port.emplace(number, requested);
-    ports[i].set_node_port(requested);
-  }
+  SKIFF_CHECK(old.is_set() ? update_node_ports(service, held)
+                           : allocate_first_node_ports(service, held));
   if (!needs_health_check_port(service.spec)) return {};
   const int requested = static_cast<int>(service.spec.health_check_node_port());
   if (requested != 0 && requested == old.health_check_node_port()) return {};
@@ -257,7 +283,6 @@ void keep_allocated(const ServiceWrite& service, Spec old) {
     }
     if (!spec.has_ip_family_policy())
       service.edit.set_ip_family_policy(if_set(old.ip_family_policy()));
-    if (!spec.ip_families().is_set()) service.edit.set_ip_families(if_set(old.ip_families()));
   }
   if (needs_node_ports(spec) && needs_node_ports(old)) {
     // A port keeps its node port by name, unless the update uses that one elsewhere.
