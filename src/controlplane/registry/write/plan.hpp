@@ -15,6 +15,14 @@ namespace skiff::registry {
 
 using Write = Registry::Write;
 
+// The rest of a pod's deletion or eviction, after a step that upstream's watchers see by itself.
+struct Continuation {
+  // What happens if another write changes the pod between the steps.
+  enum class OnChange : std::uint8_t { proceed, fail, plan_again };
+  DeleteOptions options;  // with the pod's UID
+  OnChange on_change = OnChange::proceed;
+};
+
 struct Plan {
   std::size_t work_bytes = 0;  // size_of_work()
   // The store has refused an earlier attempt for its size, so this one leaves out what it can.
@@ -60,9 +68,7 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
-  // If set, `op` is a step of a pod's deletion that upstream's watchers see by itself. Once it is
-  // committed, the pod is deleted again with these options.
-  std::optional<DeleteOptions> continuation;
+  std::optional<Continuation> continuation;  // runs once `op` is committed
   ValidationProgress validation;
   Dependencies dependencies;
 };

@@ -155,7 +155,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   plan.removed = true;
   if (graceful == Graceful::updated && !plan.was_too_large) {
     // Controllers expect to see every pod terminating before it is gone.
-    plan.continuation = DeleteOptions{.uid = metadata.uid()};
+    plan.continuation = Continuation{.options = {.uid = metadata.uid()}};
     defer_deletion(call, std::move(doc), plan);
     return {};
   }

@@ -225,6 +225,14 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
 
 namespace {
 
+// A pod that was not charged to a budget, because it was pending or not ready, may become ready.
+Continuation::OnChange on_change(const DeleteOptions& options, Pod pod, const Plan& plan) {
+  using enum Continuation::OnChange;
+  if (!options.resource_version.empty()) return fail;
+  const bool charged = !plan.dependencies.puts.empty();
+  return charged || api::is_pod_terminal(pod) || pod.deleting() ? proceed : plan_again;
+}
+
 Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   SKIFF_TRY(const DeleteOptions options,
             parse_delete_options(api::policyv1::Eviction(plan.document).delete_options().json()));
@@ -242,9 +250,8 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
     // Watchers see the condition before the deletion, which then applies to this very pod.
     SKIFF_CHECK(check_delete_preconditions(deletion, options, api::object_meta(doc)));
     plan.op = put_op(pods_resource(), *plan.replaces, doc);
-    plan.continuation = options;
-    plan.continuation->uid = api::object_meta(doc).uid();
-    plan.continuation->resource_version.clear();
+    plan.continuation = Continuation{options, on_change(options, Pod(doc), plan)};
+    plan.continuation->options.uid = api::object_meta(doc).uid();
   }
   plan.document = std::move(eviction);
   plan.created = true;

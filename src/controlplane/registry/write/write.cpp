@@ -180,11 +180,17 @@ void schedule_expiry(Core& core, const Target& target, const Plan& plan, const s
 }
 
 // Runs plan->continuation for the committed `item`, and returns the result of the whole request.
+// After a crash or a cancellation, the client has no response and repeats the request. Otherwise
+// the kubelet or the pod garbage collector removes a pod that is left terminating.
 Task<Result<Written>> continue_deletion(Core* core, const Target* target, const Plan* plan,
                                         WriteContext context, ItemPtr item) {
-  Write rest{{.type = Write::Type::remove, .delete_options = *plan->continuation}, *target};
+  Write rest{{.type = Write::Type::remove, .delete_options = plan->continuation->options}, *target};
   rest.target.subresource.clear();
+  if (plan->continuation->on_change != Continuation::OnChange::proceed)
+    rest.delete_options.resource_version = fmt::to_string(item->modified);
+  // The first step was permitted, and a new leader would not repeat it.
   context.recheck_access = nullptr;
+  context.leadership = nullptr;
   const auto deleted =
       co_await write_one(core, std::move(rest), std::move(context), Origin::continuation);
   if (deleted) co_return co_await write_result(core, target, plan, deleted->item);
@@ -201,16 +207,38 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
 
 // As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
 // gone, so a failure is only logged.
-Task<void> remove_endpoints(Core* core, const Target* service, WriteContext context) {
-  if (!core->find("", "endpoints", service->ns, service->name)) co_return;
-  Write removal{{Write::Type::remove},
-                {core->catalog.find("", "v1", "endpoints"), service->ns, service->name}};
-  context.recheck_access = nullptr;
-  const auto deleted =
-      co_await write_one(core, std::move(removal), std::move(context), Origin::continuation);
-  if (deleted || deleted.error().code == Code::not_found) co_return;
-  log::warn("registry", "failed to delete the Endpoints of a Service",
-            {{"namespace", service->ns}, {"name", service->name}, {"error", deleted.error()}});
+Task<Result<Written>> remove_endpoints(Core* core, const Target* service, const Plan* plan,
+                                       WriteContext context, ItemPtr item) {
+  if (const ItemPtr endpoints = core->find("", "endpoints", service->ns, service->name)) {
+    Write removal{{Write::Type::remove},
+                  {core->catalog.find("", "v1", "endpoints"), service->ns, service->name}};
+    removal.delete_options.uid = object_of(endpoints)->uid();  // spares those of a new Service
+    context.recheck_access = nullptr;
+    const auto deleted =
+        co_await write_one(core, std::move(removal), std::move(context), Origin::continuation);
+    const Code code = deleted.error().code;
+    if (!deleted && code != Code::not_found && code != Code::conflict) {
+      log::warn("registry", "failed to delete the Endpoints of a Service",
+                {{"namespace", service->ns}, {"name", service->name}, {"error", deleted.error()}});
+    }
+  }
+  co_return co_await write_result(core, service, plan, std::move(item));
+}
+
+// Does what follows the commit of `item`, and returns the result of the request.
+Task<Result<Written>> complete(Core* core, const Target* target, const Plan* plan,
+                               const WriteContext& context, ItemPtr item) {
+  schedule_expiry(*core, *target, *plan, *item);
+  if (plan->continuation) return continue_deletion(core, target, plan, context, std::move(item));
+  if (plan->removed && target->resource->is("", "services"))
+    return remove_endpoints(core, target, plan, context, std::move(item));
+  return write_result(core, target, plan, std::move(item));
+}
+
+// Whether complete() has failed for a change after which the request is evaluated again.
+bool was_overtaken(const Plan& plan, const Error& error) {
+  return error.code == Code::conflict && plan.continuation &&
+         plan.continuation->on_change == Continuation::OnChange::plan_again;
 }
 
 }  // namespace
@@ -255,19 +283,14 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
       SKIFF_CO_TRY(auto transaction, take_transaction(*core, context, plan));
       const auto results = co_await core->store.commit(std::move(transaction));
       const Result<ItemPtr>& committed = results.front();
+      lock.reset();
       if (committed) {
-        schedule_expiry(*core, write.target, plan, **committed);
-        lock.reset();
-        if (plan.continuation)
-          co_return co_await continue_deletion(core, &write.target, &plan, context, *committed);
-        if (plan.removed && write.target.resource->is("", "services"))
-          co_await remove_endpoints(core, &write.target, context);
-        co_return co_await write_result(core, &write.target, &plan, *committed);
-      }
-      if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {
+        auto written = co_await complete(core, &write.target, &plan, context, *committed);
+        if (written || attempt >= kMaxAttempts || !was_overtaken(plan, written.error()))
+          co_return written;
+      } else if (attempt >= kMaxAttempts || !should_plan_again(write, plan, committed.error())) {
         co_return to_api_error(*core, *write.target.resource, plan, key, committed.error());
       }
-      lock.reset();
       if (committed.error().code == Code::too_large) {
         progress.too_large = true;
         admitted.reset();
