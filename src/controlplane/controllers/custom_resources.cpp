@@ -1,12 +1,13 @@
 #include "custom_resources.hpp"
 
 #include "skiff/api/crd.hpp"
+#include "skiff/api/helpers/crd_status.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
 
 std::optional<CustomResource> custom_resource(Crd definition) {
-  if (!api::is_condition_true(definition, "Established")) return std::nullopt;
+  if (!api::serves_objects(definition)) return std::nullopt;
   const auto spec = definition.spec();
   if (api::shadows_built_in(spec.group(), spec.names().plural())) return std::nullopt;
   const api::String* version = nullptr;

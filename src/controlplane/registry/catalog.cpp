@@ -2,7 +2,7 @@
 #include "skiff/controlplane/registry/catalog.hpp"
 
 #include "skiff/api/crd.hpp"
-#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/crd_status.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 
 namespace skiff::registry {
@@ -13,10 +13,13 @@ bool Catalog::serves(const api::Resource* built_in) const {
 
 void Catalog::apply(const store::Item& item, bool erased) {
   const bool existed = definitions_.erase(item.key) != 0;
+  installing_.erase(item.key);
   std::vector<api::ResourcePtr> served;
   if (!erased) {
     const api::ObjectPtr crd = api::Object::wrap(nullptr, item.value);
-    if (api::is_condition_true(crd->root(), "Established")) served = api::compile_crd(crd->root());
+    const api::apiextensionsv1::CustomResourceDefinition definition(crd->root());
+    if (api::serves_objects(definition)) served = api::compile_crd(crd->root());
+    if (api::is_installing(definition)) installing_.insert(item.key);
   }
   if (!existed && served.empty()) return;
   ++generation_;
@@ -26,6 +29,7 @@ void Catalog::apply(const store::Item& item, bool erased) {
 void Catalog::refresh() {
   const auto clear = [this] {
     definitions_.clear();
+    installing_.clear();
     ++generation_;
   };
   mirror_.catch_up(clear, std::bind_front(&Catalog::apply, this));
@@ -94,8 +98,9 @@ std::vector<api::ResourcePtr> Catalog::equivalent_resources(const api::Resource&
 std::vector<api::ResourcePtr> Catalog::custom() {
   refresh();
   std::vector<api::ResourcePtr> out;
-  for (const auto& [key, served] : definitions_)
-    out.insert(out.end(), served.begin(), served.end());
+  for (const auto& [key, served] : definitions_) {
+    if (!installing_.contains(key)) out.insert(out.end(), served.begin(), served.end());
+  }
   std::stable_sort(
       out.begin(), out.end(),
       [](const api::ResourcePtr& a, const api::ResourcePtr& b) { return a->group < b->group; });

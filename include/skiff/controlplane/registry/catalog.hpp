@@ -32,7 +32,8 @@ class Catalog {
   api::ResourcePtr stored(std::string_view group, std::string_view plural);
   // The other versions and groups of the same objects, including those that a CRD does not serve.
   std::vector<api::ResourcePtr> equivalent_resources(const api::Resource& resource);
-  // Built-in kinds first, in discovery's order; custom ones by group.
+  // Built-in kinds first, in discovery's order; custom ones by group. Omits CRDs that are served
+  // but not established yet.
   std::vector<api::ResourcePtr> all();
   std::vector<api::ResourcePtr> custom();
   // The stored CRD. Null for a built-in kind, or if the CRD has been deleted.
@@ -53,6 +54,7 @@ class Catalog {
   std::set<std::string, std::less<>> disabled_groups_;
   store::Mirror mirror_{store_, kCrdKeys};
   std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
+  std::set<std::string> installing_;
   std::uint64_t generation_ = 1;
 };
 

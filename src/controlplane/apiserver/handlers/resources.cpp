@@ -300,6 +300,9 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     SKIFF_TRY(options, registry::parse_delete_options(document));
     const api::metav1::DeleteOptions given(document);
     may_answer_accepted = given.has_orphan_dependents() && !given.orphan_dependents();
+    // Upstream reads this deprecated option differently for a namespace.
+    if (may_answer_accepted && c->resource->is("", "namespaces"))
+      options.propagation_policy = "Foreground";
     return {};
   }));
   Target target = target_of(*c);

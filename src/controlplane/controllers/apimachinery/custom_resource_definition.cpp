@@ -6,6 +6,7 @@
 #include "skiff/api/client/conversion_ca.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
+#include "skiff/api/helpers/crd_status.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -77,6 +78,7 @@ void accept_names(api::Editor<CrdStatus> status, Crd definition, const NamesInUs
 }
 
 void establish(api::Editor<CrdStatus> status, Crd definition, WallTime now) {
+  constexpr const char* kAccepted = "the initial names have been accepted";
   if (api::find_condition(status.view(), "NamesAccepted").status() != "True") {
     set_condition(status, {"Established", "False", "NotAccepted", "not all names are accepted"},
                   now);
@@ -85,11 +87,10 @@ void establish(api::Editor<CrdStatus> status, Crd definition, WallTime now) {
                   {"Established", "False", "InvalidCABundle",
                    "the caBundle of the conversion webhook has no certificate"},
                   now);
+  } else if (api::is_installing(definition)) {
+    set_condition(status, {"Established", "True", "InitialNamesAccepted", kAccepted}, now);
   } else {
-    set_condition(
-        status,
-        {"Established", "True", "InitialNamesAccepted", "the initial names have been accepted"},
-        now);
+    set_condition(status, {"Established", "False", api::kCrdInstalling, kAccepted}, now);
   }
 }
 
@@ -110,6 +111,20 @@ void report_api_approval(api::Editor<CrdStatus> status, Crd definition, WallTime
       return report("False", "UnapprovedAnnotation", "not approved: " + api::to_json(text));
     case api::ApiApproval::approved:
       return report("True", "ApprovedAnnotation", "approved in " + text);
+  }
+}
+
+// Only a CRD with another finalizer stays long enough to show this.
+void report_clean_up(api::Editor<CrdStatus> status, Crd definition, WallTime now) {
+  const auto report = [&](const char* reason, const char* message) {
+    set_condition(status, {"Terminating", "False", reason, message}, now);
+  };
+  if (api::shadows_built_in(definition.spec().group(), definition.spec().names().plural())) {
+    report("OverlappingBuiltInResource", "the objects belong to a built-in resource");
+  } else if (api::is_condition_true(definition, "Established")) {
+    report("InstanceDeletionCompleted", "removed all instances");
+  } else {
+    report("NeverEstablished", "resource was never established");
   }
 }
 
@@ -220,7 +235,12 @@ Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
   // An update needs the schemas, which the cache lacks. A newer version is reconciled again.
   SKIFF_CO_TRY(const Ptr<Crd> whole, co_await get_live(definitions_, definition->key()));
   if (!whole || whole->resource_version() != definition->resource_version()) co_return outcome;
-  SKIFF_CO_CHECK(co_await definitions_.remove_finalizer(whole, kCleanupFinalizer, &outcome));
+  Document<Crd> finished(*whole);
+  report_clean_up(finished.edit().status(), *whole, now());
+  finished.edit().metadata().finalizers().erase_if(
+      [](std::string_view f) { return f == kCleanupFinalizer; });
+  const auto updated = co_await definitions_.update(std::move(finished), &outcome, "status");
+  if (!updated && updated.error().code != Code::not_found) co_return updated.error();
   co_return outcome;
 }
 

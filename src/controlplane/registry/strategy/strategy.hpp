@@ -57,7 +57,8 @@ struct Strategy {
   void (*validate)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
   std::int64_t (*grace_period)(const Value& doc, std::optional<std::int64_t> requested) = nullptr;
-  // Runs for the first DELETE of an object, before its finalizers are examined.
+  // Adds a finalizer. The first DELETE of an object then only runs this and sets its
+  // deletionTimestamp, whatever the propagation policy (CRD).
   void (*on_delete)(Call&, Value& doc) = nullptr;
   // May refuse a DELETE.
   Result<void> (*check_delete)(Call&, const Value& doc) = nullptr;

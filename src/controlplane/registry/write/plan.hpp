@@ -167,6 +167,9 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
 // Fails with conflict unless the object is the one that `options` name.
 Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& options,
                                         api::metav1::ObjectMeta metadata);
+// Adds the warning for a kind whose deletion orphans its dependents by default.
+void warn_of_orphans(const api::Resource& resource, const DeleteOptions& options,
+                     const WriteContext& context);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

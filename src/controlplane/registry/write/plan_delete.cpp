@@ -93,7 +93,7 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
 }
 
 // Marks a namespace as Terminating. The controller empties it and then removes the finalizer.
-// Returns false for another kind, or if nothing keeps the namespace any longer.
+// Returns false for another kind, or if the namespace has been emptied.
 bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
   if (!strategy_of(call.resource).deletes_contents_first) return false;
   const auto ns = api::edit<api::corev1::Namespace>(doc);
@@ -101,7 +101,7 @@ bool defer_namespace_deletion(Call& call, const DeleteOptions& options, Value& d
     ns.metadata().set_deletion_timestamp(call.core.now());
     ns.status().set_phase("Terminating");
     set_collector_finalizers(strategy_of(call.resource), options.propagation_policy, doc);
-  } else if (ns.view().spec().finalizers().empty() && ns.view().metadata().finalizers().empty()) {
+  } else if (ns.view().spec().finalizers().empty()) {
     return false;
   }
   defer_deletion(call, std::move(doc), plan);
@@ -136,6 +136,9 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   if (strategy.check_delete) SKIFF_CHECK(strategy.check_delete(call, doc));
   if (strategy.on_delete && !api::object_meta(doc).has_deletion_timestamp()) {
     strategy.on_delete(call, doc);
+    edit_metadata(doc).set_deletion_timestamp(call.core.now());
+    defer_deletion(call, std::move(doc), plan);
+    return {};
   }
   if (defer_namespace_deletion(call, options, doc, plan)) return {};
   const Graceful graceful = start_grace(call, strategy, options, doc);
@@ -167,13 +170,6 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
 namespace {
 
 Result<void> finish_remove(Call& call, const Write& write, Plan& plan) {
-  const std::string& policy = write.delete_options.propagation_policy;
-  if (strategy_of(call.resource).warns_of_orphans && policy.empty()) {
-    call.warn(
-        "child pods are preserved by default when jobs are deleted; set "
-        "propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress "
-        "this warning");
-  }
   const ObjectPtr old = object_of(plan.replaces);
   Value doc = api::next_version(old->root());
   if (doc.empty()) {
@@ -185,10 +181,20 @@ Result<void> finish_remove(Call& call, const Write& write, Plan& plan) {
 
 }  // namespace
 
-Result<void> draft_remove(Core& core, Write& write, const WriteContext&, Plan& plan) {
+void warn_of_orphans(const api::Resource& resource, const DeleteOptions& options,
+                     const WriteContext& context) {
+  if (!strategy_of(resource).warns_of_orphans || !options.propagation_policy.empty()) return;
+  context.warn(
+      "child pods are preserved by default when jobs are deleted; set "
+      "propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress "
+      "this warning");
+}
+
+Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& target = write.target;
   const api::Resource& served = *target.resource;
   if (!served.allows(api::kDelete)) return errors::method_not_allowed(served, "delete");
+  warn_of_orphans(served, write.delete_options, context);
   auto item = find_replaced(core, target, plan);
   if (!item) {
     if (item.error().code != Code::not_found) return item.error();
