@@ -37,6 +37,8 @@ Error error_from_status(const Value& document) {
 Error error_from_response(int status, std::string_view body) {
   const auto parsed = api::parse_json(body);
   if (parsed && api::metav1::Status(*parsed).kind() == "Status") return error_from_status(*parsed);
+  if (status == 404 && body.starts_with("404 page not found"))
+    return {Code::not_found, "the server could not find the requested resource"};
   std::string message = fmt::format("the server returned HTTP status {}", status);
   if (!body.empty()) message += ": " + std::string(body.substr(0, 200));
   return {code_of(status), std::move(message)};

@@ -235,4 +235,6 @@ Error not_found_error(const api::Resource& resource, std::string_view name) {
   return errors::not_found(resource, name);
 }
 
+Error internal_error(std::string_view reason) { return errors::internal(reason); }
+
 }  // namespace skiff::registry

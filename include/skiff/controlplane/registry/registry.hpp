@@ -306,6 +306,9 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc);
 
 // Standard errors, such as `deployments.apps "web" not found`.
 Error not_found_error(const api::Resource& resource, std::string_view name);
+// An error that has a cause. As upstream, other errors with Code::internal are sent without the
+// reason InternalError.
+Error internal_error(std::string_view reason);
 
 // Returns true if DELETE responds with the deleted object rather than a Status.
 bool delete_returns_object(const api::Resource& resource);

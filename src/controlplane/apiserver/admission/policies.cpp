@@ -108,8 +108,9 @@ Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change,
   const Result<void> accepted =
       versioned.accept_mutation(std::move(next), json_patch ? refuse : drop);
   if (accepted) return {};
-  return Error{Code::internal, "Internal error occurred: " + accepted.error().message, nullptr,
-               kInvalidMutation};
+  Error error = registry::internal_error(accepted.error().message);
+  error.reason = kInvalidMutation;
+  return error;
 }
 
 }  // namespace

@@ -87,8 +87,7 @@ Error webhook_denial(const Webhook& hook, metav1::Status status) {
 }
 
 Error webhook_failure(const Webhook& hook, const std::string& reason) {
-  return {Code::internal,
-          "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + reason};
+  return registry::internal_error("failed calling webhook \"" + hook.name + "\": " + reason);
 }
 
 // Returns the review's response, after checking that it matches the request.

@@ -6,12 +6,12 @@
 namespace skiff::apiserver {
 namespace {
 
-std::string_view verb_of(const http::Request& request, const RequestInfo& info, bool watch_path) {
+std::string_view verb_of(const http::Request& request, const RequestInfo& info) {
   const bool named = !info.name.empty();
   switch (request.method) {
     case http::Method::get:
     case http::Method::head:
-      if (watch_path || (!named && http::is_on(request.query, "watch"))) return "watch";
+      if (info.is_watch_path || (!named && http::is_on(request.query, "watch"))) return "watch";
       return named ? "get" : "list";
     case http::Method::post:
       return "create";
@@ -45,8 +45,8 @@ RequestInfo parse_request(const http::Request& request) {
     return info;
   }
   info.is_resource = true;
-  const bool watch_path = parts[at] == "watch" && parts.size() > at + 1;  // legacy form of ?watch=1
-  if (watch_path) ++at;
+  info.is_watch_path = parts[at] == "watch" && parts.size() > at + 1;
+  if (info.is_watch_path) ++at;
   // namespaces/NS/RESOURCE/..., but namespaces/NAME and its own subresources are that resource.
   const bool in_namespace = parts.size() > at + 2 && parts[at] == "namespaces" &&
                             parts[at + 2] != "status" && parts[at + 2] != "finalize";
@@ -61,7 +61,7 @@ RequestInfo parse_request(const http::Request& request) {
     info.rest += '/';
     info.rest += parts[i];
   }
-  info.verb = verb_of(request, info, watch_path);
+  info.verb = verb_of(request, info);
   return info;
 }
 

@@ -10,6 +10,7 @@ namespace skiff::apiserver {
 
 struct RequestInfo {
   bool is_resource = false;
+  bool is_watch_path = false;  // .../watch/..., the legacy form of ?watch=1
   // get, list, watch, create, update, patch, delete, deletecollection; for other paths the method
   // in lower case.
   std::string verb;

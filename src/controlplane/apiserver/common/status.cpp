@@ -20,7 +20,8 @@ std::pair<int, std::string_view> status_of(const Error& error) {
     const auto status = parse_integer<int>(last.field);
     if (last.reason == kStatusCause && status) return {*status, last.message};
   }
-  return {http_status(error.code), status_reason(error.code)};
+  const bool unexplained = error.code == Code::internal && !error.details;  // see internal_error()
+  return {http_status(error.code), unexplained ? "" : status_reason(error.code)};
 }
 
 api::Document<api::metav1::StatusDetails> details_of(const ErrorDetails& d) {
@@ -95,7 +96,7 @@ Error method_not_allowed() {
 
 Error not_found_path() {
   return {Code::not_found, "the server could not find the requested resource",
-          std::make_shared<ErrorDetails>()};
+          std::make_shared<ErrorDetails>(), kUnknownPath};
 }
 
 }  // namespace skiff::apiserver

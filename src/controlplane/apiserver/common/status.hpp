@@ -15,6 +15,9 @@ std::string status_json(const Error& error);
 // of a webhook's denial. `reason` may be empty. In-process clients see the nearest Code.
 Error with_status(Error error, int status, std::string_view reason);
 
+// The reason of not_found_path().
+inline constexpr ErrorReason kUnknownPath{"UnknownPath"};
+
 Error request_timed_out();   // the request's deadline has passed
 Error not_found_path();      // `the server could not find the requested resource`
 Error method_not_allowed();  // `the server does not allow this method on the requested resource`

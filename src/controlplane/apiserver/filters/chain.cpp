@@ -20,7 +20,7 @@ Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   Result<void> allowed = checks.require(*c.user, attributes_of(c), &decided);
   c.reason = std::move(decided.reason);
   if (allowed || decided.error.empty()) return allowed;
-  return Error{Code::internal, "Internal error occurred: " + decided.error};
+  return registry::internal_error(decided.error);
 }
 
 void set_route_attributes(Context& c) {

@@ -96,8 +96,14 @@ http::Response NonResourceHandler::version(const Context& c) const {
 }
 
 Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
-  if (c->request.method != http::Method::get && c->request.method != http::Method::head)
+  Result<http::Response> response = co_await read(c);
+  // A path that does not exist is not found by any method.
+  if (response && c->request.method != http::Method::get && c->request.method != http::Method::head)
     co_return method_not_allowed();
+  co_return response;
+}
+
+Task<Result<http::Response>> NonResourceHandler::read(Context* c) {
   if (const std::string_view endpoint = health_endpoint(c->info.path); !endpoint.empty()) {
     co_return co_await health_.serve(c, endpoint);
   }

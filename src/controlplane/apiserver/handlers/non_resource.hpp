@@ -29,6 +29,7 @@ class NonResourceHandler {
   Task<Result<http::Response>> serve(Context* c);
 
  private:
+  Task<Result<http::Response>> read(Context* c);
   // `documents`: OpenAPI v2 of aggregated API servers.
   Result<http::Response> respond(Context& c, std::vector<api::Value> documents);
   http::Response version(const Context& c) const;

@@ -2,6 +2,7 @@
 
 #include "audit/audit.hpp"
 #include "handlers/encoding.hpp"
+#include "handlers/future_revision.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
@@ -66,6 +67,16 @@ Result<registry::ListOptions> read_options(const http::Query& q) {
     problems.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
     return options_error("ListOptions", problems);
   }
+  return o;
+}
+
+// Reading one exact revision of an object is an extension.
+Result<registry::ListOptions> get_options(const http::Query& q) {
+  if (http::is_on(q, "export")) return bad_request("the parameter export is no longer supported");
+  registry::ListOptions o;
+  o.resource_version = q.get("resourceVersion");
+  if (!o.resource_version.empty() && q.get("resourceVersionMatch") == "Exact")
+    o.resource_version_match = "Exact";
   return o;
 }
 
@@ -144,7 +155,8 @@ Result<Value> parse_patch(const http::Request& request, api::PatchType type,
   return parsed;
 }
 
-http::Response removed_status(const api::Resource& resource, const registry::ItemPtr& item) {
+http::Response removed_status(const Form& form, const api::Resource& resource,
+                              const registry::ItemPtr& item) {
   const auto field = [&](std::string_view name) {
     return registry::scan::text(registry::scan::find(item->value, {"metadata", name}));
   };
@@ -155,7 +167,8 @@ http::Response removed_status(const api::Resource& resource, const registry::Ite
   details.set_group(api::omit_empty(resource.group))
       .set_kind(resource.plural)
       .set_uid(field("uid"));
-  return http::Response::make(200, "application/json", {http::Buffer(api::to_json(doc) + "\n")});
+  return http::Response::make(200, form.content_type(),
+                              encode_as(form, {http::Buffer(api::to_json(doc) + "\n")}));
 }
 
 // Returns ?fieldManager, or the User-Agent's prefix. Validated as upstream.
@@ -202,9 +215,11 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
-  SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
-  if (!c->info.name.empty() && http::is_on(c->request.query, "export"))
-    co_return bad_request("the parameter export is no longer supported");
+  const http::Query& query = c->request.query;
+  SKIFF_CO_TRY(const registry::ListOptions options,
+               c->info.name.empty() ? read_options(query) : get_options(query));
+  if (is_future(registry_.store(), options.resource_version))
+    co_await wait_for_revision(env_.clock, &registry_.store(), options.resource_version);
   const store::Revision past =
       c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
   if (past > 0) SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &options));
@@ -310,8 +325,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     auto written =
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
-    if (written->returns_status)
-      co_return in_preferred_text(*c, removed_status(*c->resource, written->item));
+    if (written->returns_status) co_return removed_status(format.form, *c->resource, written->item);
     const bool accepted = may_answer_accepted && !written->removed;
     Result<http::Response> response = co_await respond(c, std::move(*written));
     if (response && accepted) response->status = 202;

@@ -62,6 +62,21 @@ bool matches_scope(const api::Resource& resource, const RequestInfo& info) {
   return info.name.empty() && (!resource.custom || info.verb == "list" || info.verb == "watch");
 }
 
+// Refuses the paths and methods that upstream has no route for, and impossible names.
+Result<void> check_route(const Context& c) {
+  if (!c.resource) return not_found_path();
+  const api::Resource& resource = *c.resource;
+  const RequestInfo& info = c.info;
+  if (!info.subresource.empty() && !resource.subresource(info.subresource))
+    return resource.custom ? registry::not_found_error(resource, info.name) : not_found_path();
+  if (!resource.custom && !info.rest.empty()) return not_found_path();
+  if (info.is_watch_path || (!resource.custom && c.request.method == http::Method::head))
+    return method_not_allowed();
+  if (info.name == "." || info.name == ".." || info.name.find('%') != std::string::npos)
+    return bad_request("a name may not be '.' or '..', nor contain '%'");
+  return {};
+}
+
 bool is_long_running(const Context& c) {
   if (!c.resource) return false;
   const std::string& sub = c.info.subresource;
@@ -127,10 +142,8 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
 }
 
 Task<Result<http::Response>> Router::serve_resource(Context* c) {
-  if (!c->resource) co_return not_found_path();
+  SKIFF_CO_CHECK(check_route(*c));
   const api::Resource& resource = *c->resource;
-  const std::string& subresource = c->info.subresource;
-  if (!subresource.empty() && !resource.subresource(subresource)) co_return not_found_path();
   const std::string& verb = c->info.verb;
   if (verb == "get" || verb == "list") {
     if (resource.is("", "componentstatuses")) {

@@ -4,6 +4,7 @@
 
 #include "common/status.hpp"
 #include "handlers/encoding.hpp"
+#include "handlers/future_revision.hpp"
 #include "request/context.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/selector.hpp"
@@ -411,6 +412,8 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   if (requires_leader && registry_.store().leader_role() == store::LeaderRole::none) {
     SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
+  if (request.options.send_initial_events == true)
+    co_await wait_for_revision(env_.clock, &registry_.store(), request.options.resource_version);
   const TimePoint end = env_.clock->now() + request.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();

@@ -15,7 +15,7 @@ enum class Form : std::uint8_t {
   boolean,
   integer,
   number,
-  any,            // any JSON, as text (which is YAML, too)
+  any,            // any value, as YAML
   any_list,       // a list of them
   message,        // also a list of them
   named,          // an object whose members are messages of one type
@@ -183,7 +183,7 @@ class DocumentWriter {
   }
 
   void any(std::uint32_t number, const Value& v) {
-    out_.message(number, [&] { out_.bytes(2, api::to_json(v)); });
+    out_.message(number, [&] { out_.bytes(2, api::to_yaml(v)); });
   }
 
   // Which message a parameter is depends on its location in the request.

@@ -3,9 +3,11 @@
 #include <set>
 
 #include "serializer/negotiation.hpp"
+#include "serializer/protobuf.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -47,7 +49,8 @@ void log_response(const Context& c, const http::Response& response) {
   // The body is a Status, or plain text from a kubelet.
   constexpr std::size_t kMax = 1000;
   std::string reason = failed ? http::join(response.body) : "";
-  const auto status = api::parse_json(reason);
+  const auto status =
+      reason.starts_with(protobuf::kMagic) ? protobuf::parse_body(reason) : api::parse_json(reason);
   reason = status ? api::metav1::Status(*status).message() : reason.substr(0, kMax);
   log::write(level, "apiserver", failed ? "request failed" : "request completed",
              {{"request", c.audit_id},
@@ -56,6 +59,14 @@ void log_response(const Context& c, const http::Response& response) {
               {"path", c.info.path.substr(0, kMax)},
               {"status", response.status},
               {"error", reason}});
+}
+
+bool is_in_built_in_group(std::string_view path) {
+  const std::vector<std::string_view> parts = split_nonempty(path, "/");
+  if (parts.size() < 2) return false;
+  const auto has_group = [&](const api::Resource& r) { return r.group == parts[1]; };
+  return parts[0] == "api" ||
+         (parts[0] == "apis" && std::ranges::any_of(api::resources(), has_group));
 }
 
 }  // namespace
@@ -105,16 +116,15 @@ void finish_response(Context& c, http::Response& response) {
   log_response(c, response);
 }
 
-http::Response in_preferred_text(const Context& c, http::Response status) {
-  if (const auto form = negotiate(c.request); form && form->encoding == Encoding::yaml) {
-    status.body = encode_as(*form, std::move(status.body));
-    status.headers.set("Content-Type", std::string(form->content_type()));
-  }
-  return status;
-}
-
 http::Response error_response(const Context& c, const Error& error) {
-  return in_preferred_text(c, status_response(error));
+  if (error.reason == kUnknownPath && !is_in_built_in_group(c.info.path))
+    return http::Response::text(404, "404 page not found\n");
+  http::Response response = status_response(error);
+  if (const auto form = negotiate(c.request, false, true)) {
+    response.body = encode_as(*form, std::move(response.body));
+    response.headers.set("Content-Type", std::string(form->content_type()));
+  }
+  return response;
 }
 
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {

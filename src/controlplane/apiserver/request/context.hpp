@@ -49,10 +49,8 @@ Attributes attributes_of(const Context& c);
 // before the response header is sent.
 void finish_response(Context& c, http::Response& response);
 
-// Converts a response with a Status from JSON to YAML if the request prefers that.
-http::Response in_preferred_text(const Context& c, http::Response status);
-
-// Returns `error` as a Status, in_preferred_text().
+// Returns `error` as a Status, in the encoding that the request prefers. As upstream, an unknown
+// path outside the built-in API groups gets plain text.
 http::Response error_response(const Context& c, const Error& error);
 
 // Responds with error_response().

@@ -32,10 +32,19 @@ Error already_exists(const api::Resource& resource, std::string_view name) {
   return {Code::already_exists, named(resource, name) + " already exists", details(resource, name)};
 }
 
+Error conflict(std::string_view group, std::string_view kind, std::string_view name,
+               std::string_view reason) {
+  auto d = std::make_shared<ErrorDetails>();
+  d->group = group;
+  d->kind = kind;
+  d->name = name;
+  std::string message = fmt::format("Operation cannot be fulfilled on {}{}{} \"{}\": {}", kind,
+                                    group.empty() ? "" : ".", group, name, reason);
+  return {Code::conflict, std::move(message), std::move(d)};
+}
+
 Error conflict(const api::Resource& resource, std::string_view name, std::string_view reason) {
-  std::string message =
-      fmt::format("Operation cannot be fulfilled on {}: {}", named(resource, name), reason);
-  return {Code::conflict, std::move(message), details(resource, name)};
+  return conflict(resource.group, resource.plural, name, reason);
 }
 
 Error modified(const api::Resource& resource, std::string_view name) {
@@ -80,7 +89,9 @@ Error future_revision(std::int64_t requested, std::int64_t newest) {
 }
 
 Error internal(std::string_view reason) {
-  return {Code::internal, "Internal error occurred: " + std::string(reason)};
+  auto d = std::make_shared<ErrorDetails>();
+  d->causes.push_back({"", std::string(reason), ""});
+  return {Code::internal, "Internal error occurred: " + std::string(reason), std::move(d)};
 }
 
 }  // namespace skiff::registry::errors

@@ -15,6 +15,9 @@ std::string qualified(const api::Resource& resource);
 Error not_found(const api::Resource& resource, std::string_view name);
 Error already_exists(const api::Resource& resource, std::string_view name);
 Error conflict(const api::Resource& resource, std::string_view name, std::string_view reason);
+// For the conflicts in which upstream names a kind or a subresource instead of the resource.
+Error conflict(std::string_view group, std::string_view kind, std::string_view name,
+               std::string_view reason);
 Error modified(const api::Resource& resource, std::string_view name);
 Error forbidden(const api::Resource& resource, std::string_view name, std::string_view reason);
 Error method_not_allowed(const api::Resource& resource, std::string_view verb);

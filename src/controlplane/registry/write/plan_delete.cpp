@@ -116,13 +116,13 @@ Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& o
   const auto& uid = metadata.uid();
   const auto& revision = metadata.resource_version();
   if (!options.uid.empty() && options.uid != uid) {
-    return errors::conflict(call.resource, name,
+    return errors::conflict(call.resource.group, call.resource.kind, name,
                             "the UID in the precondition (" + options.uid +
                                 ") does not match the UID in record (" + uid +
                                 "). The object might have been deleted and then recreated");
   }
   if (!options.resource_version.empty() && options.resource_version != revision) {
-    return errors::conflict(call.resource, name,
+    return errors::conflict(call.resource.group, call.resource.kind, name,
                             "the ResourceVersion in the precondition (" + options.resource_version +
                                 ") does not match the ResourceVersion in record (" + revision +
                                 "). The object might have been modified");

@@ -42,10 +42,8 @@ void set_true_condition(api::Editor<Pod> pod, std::string_view type, std::string
   api::set_condition(pod.status(), std::move(condition));
 }
 
-Error cannot_bind(const std::string& pod, std::string reason) {
-  Error e = errors::conflict(pods_resource(), pod, reason);
-  e.message = "Operation cannot be fulfilled on pods/binding \"" + pod + "\": " + reason;
-  return e;
+Error cannot_bind(std::string_view pod, std::string_view reason) {
+  return errors::conflict("", "pods/binding", pod, reason);
 }
 
 Error disruption_refused(std::string_view cause, int retry_after_seconds) {
@@ -211,6 +209,7 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   const auto& given = binding.name();
   const std::string name = target.subresource.empty() ? given : target.name;
   if (given != name) return bad_request("name in URL does not match name in Binding object");
+  if (name.empty()) return bad_request("a Binding needs the name of its pod");
   const auto& kind = binding.target().kind();
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});

@@ -74,6 +74,7 @@ Result<void> bind_token(const Core& core, const Target& target,
     return bad_request("cannot bind token for serviceaccount \"" + target.name +
                        "\" to an object of kind " + kind + "; it must be a Pod, Secret or Node");
   }
+  if (claims.bound_name.empty()) return bad_request("spec.boundObjectRef needs a name");
   const api::Resource& resource = *api::find_resource("", "v1", plural);
   const ItemPtr item =
       core.find("", plural, node ? std::string_view() : target.ns, claims.bound_name);
@@ -82,7 +83,7 @@ Result<void> bind_token(const Core& core, const Target& target,
   claims.bound_uid = bound->uid();
   const auto& uid = reference.uid();
   if (!uid.empty() && uid != claims.bound_uid) {
-    return errors::conflict(resource, claims.bound_name,
+    return errors::conflict("", kind, claims.bound_name,
                             "the UID in the bound object reference (" + uid +
                                 ") does not match the UID in record. The object might have been "
                                 "deleted and then recreated");
@@ -187,6 +188,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   Value response;
   const auto out = api::edit<TokenRequest>(response);
   out.set_kind("TokenRequest").set_api_version("authentication.k8s.io/v1");
+  if (request.metadata().is_set()) out.set_metadata(request.metadata());
   const auto metadata = out.metadata().set_name(target.name).set_namespace(target.ns);
   metadata.set_uid(claims.uid).set_creation_timestamp(core.now());
   if (request.spec().json().is_object()) out.set_spec(request.spec());
