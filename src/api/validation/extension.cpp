@@ -6,6 +6,7 @@
 #include "formats/request_uri.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/crd_status.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
 #include "skiff/api/views/storagemigration.hpp"
@@ -269,7 +270,7 @@ void check_crd(const Subject& s) {
   if (spec.names().plural() != before.names().plural())
     s.errors.invalid("spec.names.plural", as_encoded(spec.names(), spec.names().plural()),
                      kImmutable);
-  if (!is_condition_true(old, "Established")) return;  // it has no objects yet
+  if (!serves_objects(old)) return;  // it has no objects yet
   if (spec.scope() != before.scope())
     s.errors.invalid("spec.scope", spec.scope().json(), kImmutable);
   if (spec.names().kind() != before.names().kind())

@@ -1,9 +1,11 @@
 """The rules of upstream's generic registry, request handlers and REST strategies. With --upstream, the same checks run
 against kube-apiserver."""
 import base64
+import contextlib
 
 import pytest
 
+from api import condition
 from common import run
 
 CORE = "/api/v1/namespaces/default/"
@@ -336,3 +338,171 @@ def test_the_endpoints_of_a_service_are_deleted_with_it(admin):
     admin.expect(200, "GET", CORE + "endpoints/manual")
     admin.expect(200, "DELETE", CORE + "services/manual")
     admin.expect(404, "GET", CORE + "endpoints/manual")
+
+
+PROTOBUF = "application/vnd.kubernetes.protobuf"
+
+
+@pytest.mark.parametrize(
+    "accept, start", [(PROTOBUF, b"k8s\0\n\x0c\n\x02v1\x12\x06Status"), ("application/yaml", b"apiV")]
+)
+def test_a_status_has_the_accepted_encoding(admin, accept, start):
+    admin.post(CORE + "configmaps", "encoded")
+    for status in 200, 404:
+        response = admin.request("DELETE", CORE + "configmaps/encoded", headers={"Accept": accept})
+        assert (response.status, response.headers["Content-Type"]) == (status, accept)
+        assert response.data.startswith(start)
+
+
+@pytest.mark.parametrize(
+    "method, path, status, media_type",
+    [
+        ("GET", "/apis/example.com/v1/things", 404, "text/plain"),
+        ("POST", "/nowhere", 404, "text/plain"),
+        ("GET", "/apis/apps/v9/deployments", 404, "application/json"),
+        ("POST", "/api", 405, "application/json"),
+        ("GET", "/api/v1/namespaces/default/status/more", 404, "application/json"),
+        ("POST", "/api/v1/watch/namespaces/default/configmaps", 405, "application/json"),
+        ("HEAD", CORE + "configmaps", 405, "application/json"),
+        ("GET", CORE + "configmaps/a%25b", 400, "application/json"),
+        ("GET", CORE + "serviceaccounts/default?limit=a&resourceVersionMatch=Exact", 200, "application/json"),
+        ("POST", CORE + "bindings", 400, "application/json"),
+    ],
+)
+def test_the_status_of_an_odd_path(admin, method, path, status, media_type):
+    response = admin.request(method, path, {"target": {"name": "a"}} if method == "POST" else None)
+    assert (response.status, response.headers["Content-Type"].split(";")[0]) == (status, media_type)
+
+
+def test_only_some_internal_errors_have_a_reason(admin):
+    assert "reason" not in admin.post(CORE + "configmaps", "versioned", 500, metadata={"resourceVersion": "1"})
+    spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 1, "ports": [{"port": 1}]}
+    status = admin.post(CORE + "services", "checked", 500, spec=spec)
+    assert status["reason"] == "InternalError" and status["details"]["causes"]
+
+
+def test_a_read_waits_for_a_future_version(admin):
+    def touch():
+        return int(
+            admin.expect(201, "POST", CORE + "secrets", {"metadata": {"generateName": "a"}})["metadata"][
+                "resourceVersion"
+            ]
+        )
+
+    future = touch() + 5
+    with contextlib.closing(admin.connect()) as connection:
+        connection.request("GET", f"{CORE}secrets?resourceVersion={future}", headers=admin.headers)
+        while touch() < future:
+            pass
+        assert connection.getresponse().status == 200
+
+
+def test_the_managers_of_a_scale(admin):
+    path = "/apis/apps/v1/namespaces/default/deployments/scaled"
+
+    def apply(status, query="", **spec):
+        scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "scaled"}, "spec": spec}
+        headers = {"Content-Type": "application/apply-patch+yaml"}
+        return admin.expect(status, "PATCH", f"{path}/scale?fieldManager=a&{query}", scale, headers)
+
+    def owners():
+        entries = admin.expect(200, "GET", path)["metadata"]["managedFields"]
+        return {one["manager"] for one in entries if "f:replicas" in one["fieldsV1"].get("f:spec", {})}
+
+    admin.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "scaled"}, "spec": workload()})
+    assert "before-first-apply" in apply(409, replicas=2)["message"]
+    apply(500, replicas=1, other=1)
+    apply(200, replicas=1)
+    assert owners() == {"a", "before-first-apply"}
+    apply(200, "force=true", replicas=2)
+    assert owners() == {"a"}
+    admin.expect(200, "PATCH", path + "/scale", {"spec": {"replicas": 0}})
+    assert owners() == set()
+
+
+def test_a_manager_keeps_an_absent_field_when_its_parent_is_added(admin):
+    fields = {"f:data": {"f:a": {}}}
+    entry = {"manager": "a", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields}
+    created = admin.post(CORE + "configmaps", "parent", metadata={"managedFields": [entry]}, data={"b": ""})
+    assert entry in created["metadata"]["managedFields"]
+
+
+def test_which_ports_share_a_node_port(admin):
+    def ports(*pairs):
+        return [
+            {"name": protocol.lower(), "protocol": protocol, "port": port, "nodePort": node_port}
+            for protocol, (port, node_port) in zip(["TCP", "UDP"], pairs)
+        ]
+
+    def node_ports(service):
+        return [port["nodePort"] for port in service["spec"]["ports"]]
+
+    shared = admin.post(CORE + "services", "shared", spec={"type": "NodePort", "ports": ports((1, 0), (1, 30001))})
+    assert node_ports(shared) == [30001, 30001]
+    admin.post(CORE + "services", "refused", 422, spec={"type": "NodePort", "ports": ports((1, 30002), (2, 30002))})
+    admin.post(CORE + "services", "exposed", spec={"ports": ports((1, 0), (1, 0))})
+    exposed = admin.expect(200, "PATCH", CORE + "services/exposed", {"spec": {"type": "NodePort"}})
+    assert len(set(node_ports(exposed))) == 2
+
+
+def test_the_states_of_a_definition(admin):
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+    spec = {"group": "a.io", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"}, "versions": [version]}
+    collection = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    created = admin.post(collection, "things.a.io", metadata={"finalizers": ["a.io/b"]}, spec=spec)
+    query = {"resourceVersion": created["metadata"]["resourceVersion"], "fieldSelector": "metadata.name=things.a.io"}
+    states = (event["object"] for event in admin.watch("crd", **query))
+
+    def reasons(kind, count):
+        return [condition(next(states), kind)["reason"] for _ in range(count)]
+
+    assert reasons("Established", 2) == ["Installing", "InitialNamesAccepted"]
+    metadata = admin.expect(200, "DELETE", collection + "/things.a.io?propagationPolicy=Foreground")["metadata"]
+    assert metadata["finalizers"] == ["a.io/b", "customresourcecleanup.apiextensions.k8s.io"]
+    assert (metadata["generation"], metadata.get("deletionGracePeriodSeconds")) == (1, None)
+    assert reasons("Terminating", 3) == ["InstanceDeletion" + step for step in ("Pending", "InProgress", "Completed")]
+
+
+def test_an_emptied_namespace_is_deleted_like_any_object(admin):
+    admin.post("/api/v1/namespaces", "emptied", metadata={"finalizers": ["a.io/b"]})
+    path = "/api/v1/namespaces/emptied"
+    admin.expect(200, "PUT", path + "/finalize", {**admin.expect(200, "DELETE", path), "spec": {}})
+    assert admin.expect(200, "DELETE", path + "?propagationPolicy=Orphan")["metadata"]["finalizers"][1] == "orphan"
+
+
+def test_deleting_no_job_warns_of_orphans_too(admin):
+    for path in "jobs/absent", "jobs?labelSelector=absent":
+        assert admin.request("DELETE", "/apis/batch/v1/namespaces/default/" + path).warnings
+
+
+def test_the_table_row_of_a_finished_pod_has_a_condition(admin):
+    admin.post(CORE + "pods", "finished", spec={"containers": CONTAINERS})
+    table = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
+    (row,) = admin.expect(200, "PATCH", CORE + "pods/finished/status", {"status": {"phase": "Failed"}}, table)["rows"]
+    assert [(one["type"], one["reason"]) for one in row["conditions"]] == [("Completed", "Failed")]
+
+
+def test_an_autoscaler_of_version_1_prints_all_its_metrics(admin):
+    metric = {
+        "type": "Resource",
+        "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1"}},
+    }
+    spec = {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "A", "name": "a"},
+        "maxReplicas": 1,
+        "metrics": [metric],
+    }
+    path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers"
+    admin.post(path.format("v2"), "memory", spec=spec)
+    table = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
+    assert (
+        "memory: <unknown>/1"
+        in admin.expect(200, "GET", path.format("v1") + "/memory", None, table)["rows"][0]["cells"]
+    )
+
+
+def test_the_protobuf_form_of_openapi_has_its_extensions_as_yaml(admin):
+    accept = {"Accept": "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"}
+    assert (
+        b"- group: apps\n  kind: Deployment\n  version: v1\n" in admin.request("GET", "/openapi/v2", None, accept).data
+    )
