@@ -229,6 +229,10 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (sys::is_mount_root(AT_FDCWD, root.c_str())) return check_nothing_mounted(directory);
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
   if (usage) SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files), *usage));
+  // Upstream has a tmpfs for each volume in memory. The entries inherit the group. If a rootless
+  // node lacks that group, write_in_place() explains it.
+  const int mode = usage ? 01777 : 0777;
+  if (!make_directory(directory, mode, fs_group)) SKIFF_CHECK(make_directory(directory, mode, -1));
 
   // Programs that scan a volume skip this directory by patterns such as "..20*".
   std::string time = format_time(now).substr(0, 19);
@@ -236,7 +240,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
       time, [](char c) { return c < '0' || c > '9'; }, '_');
   std::string new_data_dir = fmt::format("{}/..{}.XXXXXX", directory, time);
   if (::mkdtemp(new_data_dir.data()) == nullptr) return errno_error(errno, "mkdir " + new_data_dir);
-  fs::permissions(new_data_dir, fs::perms(0755), ec);
+  fs::permissions(new_data_dir, fs::perms(fs_group >= 0 ? S_ISGID | 0755 : 0755), ec);
   for (const auto& [path, file] : files) {
     const fs::path target = fs::path(new_data_dir) / path;
     fs::create_directories(target.parent_path(), ec);

@@ -217,7 +217,7 @@ class VolumeManager {
 // `group` other than -1 gets read access. Blocks.
 Result<void> write_in_place(const std::string& path, const VolumeFile& file, std::int64_t group);
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
-// Pass `usage` if the directory is in the state directory. Blocks.
+// Pass `usage` if the directory is in the state directory; it then has the mode of a tmpfs. Blocks.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group, WallTime now,
                               std::optional<runtime::StateUsage> usage = {});
