@@ -80,7 +80,7 @@ TEST_CASE("privileges can be added and dropped") {
   auto c = f.shell("cat /proc/self/status; id");
   SECTION("dropped, added, no new privileges") {
     c.security.drop_capabilities = {"ALL"};
-    c.security.add_capabilities = {"NET_BIND_SERVICE", "CAP_SYS_TIME"};
+    c.security.add_capabilities = {"NET_BIND_SERVICE", "SYS_TIME"};
     c.security.no_new_privileges = true;
     std::string id = f.start(pod, c);
     f.wait_exit(id);

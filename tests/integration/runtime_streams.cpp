@@ -96,9 +96,10 @@ TEST_CASE("exec_sync returns the output and exit code") {
         return ps && ps->out.find("sleep 1000") == std::string::npos;
       },
       "the process that took too long to be gone");
-  // A child that keeps the output open does not hold the caller up.
-  r = f.must(f.runtime().exec_sync(id, {"/bin/sh", "-c", "sleep 100 & echo done"}, 60s));
-  CHECK(r.out == "done\n");
+  // Only a child that keeps the output open holds the caller up.
+  const char* children = "sleep 1000 >/dev/null 2>&1 & (sleep 0.2; echo late) &";
+  r = f.must(f.runtime().exec_sync(id, {"/bin/sh", "-c", children}, 60s));
+  CHECK(r.out == "late\n");
   // Much output.
   r = f.must(f.runtime().exec_sync(id, {"/bin/sh", "-c", "seq 1 200000"}, 60s));
   CHECK(r.out.size() == 1288895);

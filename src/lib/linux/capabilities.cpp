@@ -59,17 +59,19 @@ std::string canonical(std::string_view name) {
   return out;
 }
 
-bool is_all(std::string_view name) { return canonical(name) == "CAP_ALL"; }
+bool is_all(std::string_view name) { return upper(name) == "ALL"; }
 
 CapabilitySet bit(int number) { return CapabilitySet{1} << static_cast<unsigned>(number); }
 
-Result<CapabilitySet> set_of(const std::vector<std::string>& list) {
+CapabilitySet set_of(const std::vector<std::string>& list, const char* prefix,
+                     std::vector<std::string>* unknown) {
   CapabilitySet set = 0;
   for (const auto& name : list) {
-    if (is_all(name)) continue;
-    auto number = capability_number(name);
-    if (!number) return Error{Code::invalid, "unknown capability \"" + name + "\""};
-    set |= bit(*number);
+    if (const auto number = capability_number(prefix + name)) {
+      set |= bit(*number);
+    } else if (unknown != nullptr && !is_all(name)) {
+      unknown->push_back(name);
+    }
   }
   return set;
 }
@@ -126,10 +128,11 @@ CapabilitySet default_capabilities() noexcept {
   return set;
 }
 
-Result<CapabilitySet> adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
-                                          const std::vector<std::string>& drop) {
-  SKIFF_TRY(const CapabilitySet added, set_of(add));
-  SKIFF_TRY(const CapabilitySet dropped, set_of(drop));
+CapabilitySet adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
+                                  const std::vector<std::string>& drop,
+                                  std::vector<std::string>* unknown) {
+  const CapabilitySet added = set_of(add, "CAP_", unknown);
+  const CapabilitySet dropped = set_of(drop, "", unknown);
   if (std::ranges::any_of(add, is_all)) base = all_capabilities();
   if (std::ranges::any_of(drop, is_all)) base = 0;
   return (base | added) & ~dropped;

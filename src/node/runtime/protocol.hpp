@@ -30,8 +30,10 @@ constexpr std::size_t header_size = 16;
 enum class Type : std::uint16_t {
   // From skiff.
   hello = 1,
-  start = 2,   // container, directory, log..., plan fields; a socket if there are hooks
-  exec = 3,    // container, exec, plan fields; stdin, stdout, stderr unless there is a tty
+  start = 2,  // container, directory, log..., plan fields; a socket if there are hooks
+  // container, exec, plan fields; unless there is a tty, stdin, stdout, stderr and optionally the
+  // read ends of the last two
+  exec = 3,
   signal = 4,  // container or exec, signal
   stop = 5,    // container, signal, grace_ms
   list = 6,

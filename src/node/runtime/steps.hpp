@@ -41,7 +41,7 @@ enum class Step : std::uint16_t {
   oom_score_adj = 20,  // value
   terminal = 21,       // uid, console (0 or 1): makes a terminal, gives its master to the shim
   umask = 22,          // mask
-  directory = 23,      // path: the working directory; made when missing
+  directory = 23,      // path, optionally directory_* flags and uid: the working directory
   credentials = 24,    // uid, gid, capabilities to keep (bounding), count, group...
   capabilities = 25,   // effective, permitted, inheritable, ambient
   no_new_privileges = 26,
@@ -69,6 +69,12 @@ enum class Step : std::uint16_t {
 };
 
 inline constexpr std::string_view hooks_succeeded = "ok";
+
+// Older shims ignore these.
+enum DirectoryFlags : std::uint64_t {
+  directory_must_exist = 1,  // otherwise it is made
+  directory_find_home = 2,   // exec takes the value of HOME from the user's entry in /etc/passwd
+};
 
 enum BindFlags : std::uint64_t {
   bind_recursive = 1,

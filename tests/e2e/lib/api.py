@@ -390,10 +390,9 @@ class Api:
     def logs(self, pod, namespace=None, **query):
         return self.text(self.path("pod", pod, namespace, "log", **query))
 
-    def exec(self, pod, *command, container=None, namespace=None, ok=True):
-        """Returns a CompletedProcess with text. With `ok`, the exit code must be 0."""
-        path = self.path("pod", pod, namespace, "exec", command=command, container=container, stdout=True, stderr=True)
-        channels, code = [b""] * 4, 1
+    def stream(self, path):
+        """Returns what the channels of an exec or attach request carried."""
+        channels = [b""] * 4
         with contextlib.closing(self.connect()) as connection:
             options = {"socket": connection.sock, "header": self.headers, "subprotocols": ["v5.channel.k8s.io"]}
             try:
@@ -402,6 +401,12 @@ class Api:
                     channels[frame[0]] += frame[1:]
             except websocket.WebSocketException as problem:
                 channels[2] += repr(problem).encode()
+        return channels
+
+    def exec(self, pod, *command, container=None, namespace=None, ok=True):
+        """Returns a CompletedProcess with text. With `ok`, the exit code must be 0."""
+        path = self.path("pod", pod, namespace, "exec", command=command, container=container, stdout=True, stderr=True)
+        channels, code = self.stream(path), 1
         if channels[3]:
             status = json.loads(channels[3])
             causes = {cause.get("reason"): cause["message"] for cause in status.get("details", {}).get("causes", [])}

@@ -10,7 +10,6 @@ from nodes import Server
 
 SAMPLE = pathlib.Path(__file__).with_name("container_views.jsonl")
 MEMSW = "/run/skiff/cgroup/memory/memory.memsw.limit_in_bytes"  # where skiff mounts it in a network namespace
-API_VOLUMES = r"file (/v/(config|secret|downward|projected)|/var/run/secrets/kubernetes.io/serviceaccount)"
 
 
 def intended_value(key, theirs, pod):
@@ -22,15 +21,10 @@ def intended_value(key, theirs, pod):
             return r"(\d+ )*4001"
         if key.startswith("file /v/image/"):  # in a directory of group 0
             return "None"
-    if re.match(API_VOLUMES, key) and theirs:
-        if theirs.startswith("4"):
-            return "40755 0:0 (EACCES|EROFS)"
-        if theirs.startswith("120777"):
-            return re.escape(theirs.replace(":2000", ":0"))
     if key == "mount /sys/fs/cgroup" and not contexts.get("privileged"):
         return theirs.replace("rw ", "ro ")
     if key == "mount /dev/shm":
-        return r"rw nosuid nodev noexec relatime (idmapped )?tmpfs size=65536k"
+        return r"rw nosuid nodev relatime (idmapped )?tmpfs size=65536k"
     if key == "content /sys/fs/cgroup/cgroup.controllers":
         return r"cpuset cpu io memory (hugetlb )?pids\|"
     if key.endswith(" pod memory.swap.max"):

@@ -25,9 +25,11 @@ CapabilitySet bounding_capabilities() noexcept;
 // The capabilities that container engines grant by default.
 CapabilitySet default_capabilities() noexcept;
 // Changes `base` in containerd's order: adds "ALL", drops "ALL", adds the named capabilities, drops
-// the named ones. Unknown names are Code::invalid.
-Result<CapabilitySet> adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
-                                          const std::vector<std::string>& drop);
+// the named ones. As in runc, unknown names have no effect; they are appended to `unknown`. A name
+// with the prefix CAP_ can be dropped, but is unknown in `add`: policies do not expect it there.
+CapabilitySet adjust_capabilities(CapabilitySet base, const std::vector<std::string>& add,
+                                  const std::vector<std::string>& drop,
+                                  std::vector<std::string>* unknown = nullptr);
 
 // A system-call filter, in the terms of the OCI runtime-spec's linux.seccomp.
 struct SeccompArg {

@@ -42,12 +42,14 @@ std::string termination_message(corev1::Pod pod, const ContainerStatus& s, const
 
 void set_terminated(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
                     const ContainerStatus& s, const StatusInput& in) {
+  // As upstream, a container that failed to start has the start time zero.
+  const auto started_at = s.reason == "StartError" ? WallTime() : s.started_at;
   make_empty_fields_null(
       state.terminated()
           .set_exit_code(s.exit_code)
           .set_reason(s.reason.empty() ? (s.exit_code == 0 ? "Completed" : "Error") : s.reason)
           .set_message(api::omit_empty(termination_message(pod, s, in)))
-          .set_started_at(s.started_at ? format_time(*s.started_at) : "")
+          .set_started_at(started_at ? format_time(*started_at) : "")
           .set_finished_at(s.finished_at ? format_time(*s.finished_at) : "")
           .set_container_id(api_container_id(s)));
 }
@@ -387,7 +389,8 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
     for (const std::int64_t group : user.supplemental_groups()) s.groups.push_back(group);
     s.reason = state.reason().empty() ? kStatusUnknown : state.reason();
     s.message = state.message();
-    if (const auto started = parse_clamped_time(state.started_at())) s.started_at = *started;
+    const auto started = parse_clamped_time(state.started_at());
+    if (started && *started != WallTime()) s.started_at = *started;
     const auto finished = parse_clamped_time(state.finished_at());
     s.finished_at = finished ? *finished : now;
   };

@@ -10,8 +10,7 @@ using http::Channels;
 
 namespace {
 
-// How long to wait for output after exit. Terminals deliver it late, and child processes may keep
-// the pipe open indefinitely.
+// How long to wait for output that has no EOF to end it. Terminals deliver it late.
 constexpr Duration kOutputDrainTimeout = 100ms;
 constexpr std::size_t kMaxResizeMessageBytes = 1024;
 
@@ -94,7 +93,7 @@ Task<void> RemoteCommand::read_client() {
     if (event->channel == channels_.of(Role::in)) {
       if (event->type == Channels::Event::Type::ended) {
         input_->close();
-        if (mode_ == Mode::attach) tasks_.spawn("remote end", finish(exit_status(0)));
+        if (mode_ == Mode::attach) tasks_.spawn("remote end", finish(exit_status(0), Until::idle));
       }
       // Waiting for the write applies backpressure to the client.
       if (event->type == Channels::Event::Type::data && input_->is_open()) {
@@ -118,14 +117,13 @@ Task<void> RemoteCommand::copy_output(Output* output) {
       if (!co_await channels_.link->write(*output->channel, std::move(*bytes))) break;
     } else if (drained) {
       break;
-    } else if (finishing_) {
+    } else if (draining_) {
       co_await race(output->descriptor.readable(), env_.clock->sleep_for(kOutputDrainTimeout));
       drained = true;
     } else {
       co_await output->descriptor.readable();
     }
   }
-  // A process that keeps writing gets EPIPE.
   output->descriptor.close();
   --open_outputs_;
   output_done_.notify_all();
@@ -135,11 +133,14 @@ Task<void> RemoteCommand::wait_for_exit() {
   const Result<int> code = co_await process_->wait();
   CommandStatus status =
       code ? exit_status(mode_ == Mode::exec ? *code : 0) : failure_status(code.error().message);
-  co_await finish(std::move(status));
+  // As in containerd, the client also gets the output of the command's background processes.
+  const bool pipes = code && mode_ == Mode::exec && !channels_.terminal;
+  co_await finish(std::move(status), pipes ? Until::eof : Until::idle);
 }
 
-Task<void> RemoteCommand::finish(CommandStatus status) {
+Task<void> RemoteCommand::finish(CommandStatus status, Until until) {
   if (std::exchange(finishing_, true)) co_return;
+  draining_ = until == Until::idle;
   out_->descriptor.wake();
   err_->descriptor.wake();
   while (open_outputs_ > 0) co_await output_done_.wait();

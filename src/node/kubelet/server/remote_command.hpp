@@ -26,6 +26,7 @@ struct RemoteChannels {
   std::array<std::optional<std::uint32_t>, kRoles> numbers;
   // Report the exit as a JSON Status (v4 and later). Otherwise only errors are sent, as text.
   bool json_status = true;
+  bool terminal = false;
 
   std::optional<std::uint32_t> of(Role role) const {
     return numbers[static_cast<std::size_t>(role)];
@@ -79,7 +80,8 @@ class RemoteCommand {
   Task<void> read_client();
   Task<void> copy_output(Output* output);
   Task<void> wait_for_exit();
-  Task<void> finish(CommandStatus status);
+  enum class Until : std::uint8_t { eof, idle };
+  Task<void> finish(CommandStatus status, Until until);
   Task<void> send_status(CommandStatus status);
 
   Env env_;
@@ -89,7 +91,8 @@ class RemoteCommand {
   std::optional<Descriptor> input_;
   std::optional<Output> out_;
   std::optional<Output> err_;
-  bool finishing_ = false;  // finish() was called; the outputs are being drained
+  bool finishing_ = false;  // finish() was called
+  bool draining_ = false;   // the outputs end once they are idle, without waiting for EOF
   int open_outputs_ = 0;    // outputs that have not reached EOF
   Signal output_done_;
   TerminalSizeReader sizes_;

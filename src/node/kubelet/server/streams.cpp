@@ -201,7 +201,9 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   if (!accepted) co_return Error{Code::too_many_requests, "this node has too many streams"};
   SKIFF_CO_TRY(RemoteChannels channels, std::move(*accepted));
   using Mode = RemoteCommand::Mode;
-  const Mode attach = options.in && status->config.stdin_once ? Mode::attach_once : Mode::attach;
+  channels.terminal = options.tty;
+  const bool once = options.in && !options.tty && status->config.stdin_once;
+  const Mode attach = once ? Mode::attach_once : Mode::attach;
   RemoteCommand session(env_, std::move(channels), exec ? Mode::exec : attach);
   auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id, options.in);
   co_await session.run(std::move(start), quota->revoked());

@@ -23,10 +23,8 @@ namespace {
 Result<std::optional<sys::SeccompProfile>> seccomp_section(const ContainerContext& s) {
   const SecurityContext& security = s.config.security;
   if (security.privileged || security.seccomp.type == SeccompType::unconfined) return std::nullopt;
-  sys::CapabilitySet capabilities = 0;
-  SKIFF_TRY(capabilities,
-            sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
-                                     security.drop_capabilities));
+  const sys::CapabilitySet capabilities = sys::adjust_capabilities(
+      sys::default_capabilities(), security.add_capabilities, security.drop_capabilities);
   if (security.seccomp.type == SeccompType::runtime_default) {
     return sys::default_seccomp_profile(capabilities);
   }

@@ -26,38 +26,58 @@ void set_nonblocking(const UniqueFd& fd) {
   if (fd) ::fcntl(fd.get(), F_SETFL, ::fcntl(fd.get(), F_GETFL) | O_NONBLOCK);
 }
 
+// How long after its timeout a command's children may keep its outputs open. This is the kubelet's
+// default runtimeRequestTimeout.
+constexpr Duration drain_timeout = 2min;
+
+// The descriptors of an exec request. `in` becomes /dev/null if it is empty.
+std::vector<UniqueFd> exec_descriptors(UniqueFd in, Pipe& out, Pipe& err) {
+  std::vector<UniqueFd> all;
+  all.push_back(in ? std::move(in) : UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC)));
+  all.push_back(std::move(out.write_end));
+  all.push_back(std::move(err.write_end));
+  for (const Pipe* pipe : {&out, &err}) {
+    set_nonblocking(pipe->read_end);
+    UniqueFd copy(::fcntl(pipe->read_end.get(), F_DUPFD_CLOEXEC, 3));
+    if (copy) all.push_back(std::move(copy));
+  }
+  return all;
+}
+
 // One output stream of exec_sync. It is read until EOF, but stored only up to a limit.
 struct CapturedOutput {
   CapturedOutput(skiff::Executor executor, UniqueFd fd, std::size_t max_bytes)
-      : descriptor(executor, fd.release()), limit(max_bytes) {
-    descriptor.non_blocking(true);
-  }
-  // Returns false if no more data is available.
-  bool read_some() {
-    char buffer[16384];
-    ssize_t n = ::read(descriptor.native_handle(), buffer, sizeof buffer);
-    if (n < 0 && errno == EINTR) return true;
-    if (n <= 0) {
-      ended = n == 0 || errno != EAGAIN;
-      return false;
-    }
-    text.append(buffer, std::min(static_cast<std::size_t>(n), limit - text.size()));
-    return true;
+      : descriptor(executor, fd.release()), limit(max_bytes), changed(executor) {}
+  // Reads once, so that an endless writer does not occupy the strand.
+  void read_some() {
+    char buffer[65536];
+    const ssize_t n = ::read(descriptor.native_handle(), buffer, sizeof buffer);
+    ended = n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
+    if (n > 0) text.append(buffer, std::min(static_cast<std::size_t>(n), limit - text.size()));
   }
   stream_descriptor descriptor;
   std::size_t limit;
   std::string text;
   bool ended = false;
+  Signal changed;
 };
+using CapturedPtr = std::shared_ptr<CapturedOutput>;
 
-Task<void> capture_output(std::shared_ptr<CapturedOutput> output) {
+Task<void> capture_output(CapturedPtr output) {
   while (!output->ended) {
     boost::system::error_code ec;
     co_await output->descriptor.async_wait(stream_descriptor::wait_read, error_into(ec));
     if (ec) break;
-    while (output->read_some()) {
-    }
+    output->read_some();
   }
+  output->ended = true;
+  output->changed.notify_all();
+}
+
+Task<Result<void>> wait_for_eof(CapturedPtr out, CapturedPtr err) {
+  while (!out->ended) co_await out->changed.wait();
+  while (!err->ended) co_await err->changed.wait();
+  co_return Result<void>();
 }
 
 // Does nothing if the process has ended.
@@ -173,12 +193,8 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   SKIFF_CO_TRY(auto found, find_container(id));
   SKIFF_CO_TRY(Pipe out, make_pipe());
   SKIFF_CO_TRY(Pipe err, make_pipe());
-  UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
-  std::vector<UniqueFd> stdio;
-  stdio.push_back(std::move(null));
-  stdio.push_back(std::move(out.write_end));
-  stdio.push_back(std::move(err.write_end));
-  std::string program = command.front();
+  std::vector<UniqueFd> stdio = exec_descriptors(UniqueFd(), out, err);
+  const std::string what = "command \"" + (command.empty() ? "" : command.front()) + "\"";
   auto started = co_await start_exec(found, std::move(command), protocol::flag_kill_descendants,
                                      std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
@@ -197,22 +213,14 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   });
   tasks_.spawn("exec output", capture_output(captured_out));
   tasks_.spawn("exec output", capture_output(captured_err));
-  Result<int> code = 0;
-  auto wait = wait_for_exec(started->exit_status);
-  if (timeout > Duration{0}) {
-    code =
-        co_await with_timeout(*env_.clock, timeout, "command \"" + program + "\"", std::move(wait));
-  } else {
-    code = co_await std::move(wait);
-  }
-  if (!code) co_return code.error();
-  // All its output is in the pipes now, even if a child process keeps them open.
-  for (const auto& output : {captured_out, captured_err}) {
-    while (!output->ended && output->read_some()) {
-    }
-  }
+  const auto limited = [&](auto task, Duration extra) {
+    if (timeout <= Duration{0}) return task;
+    return with_timeout(*env_.clock, timeout + extra, what, std::move(task));
+  };
   ExecResult result;
-  result.exit_code = *code;
+  SKIFF_CO_TRY(result.exit_code, co_await limited(wait_for_exec(started->exit_status), 0s));
+  // As in containerd, the command lasts as long as a background process has one of its outputs.
+  SKIFF_CO_CHECK(co_await limited(wait_for_eof(captured_out, captured_err), drain_timeout));
   result.out = std::move(captured_out->text);
   result.err = std::move(captured_err->text);
   co_return result;
@@ -229,12 +237,8 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     SKIFF_CO_TRY(err, make_pipe());
     if (request.stdin_open) {
       SKIFF_CO_TRY(in, make_pipe());
-    } else {
-      in.read_end = UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     }
-    stdio.push_back(std::move(in.read_end));
-    stdio.push_back(std::move(out.write_end));
-    stdio.push_back(std::move(err.write_end));
+    stdio = exec_descriptors(std::move(in.read_end), out, err);
   }
   const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
   auto started = co_await start_exec(found, std::move(request.command), flags, std::move(stdio));
@@ -252,8 +256,6 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     stream->out = std::move(out.read_end);
     stream->err = std::move(err.read_end);
     set_nonblocking(stream->in);
-    set_nonblocking(stream->out);
-    set_nonblocking(stream->err);
   }
   co_return std::unique_ptr<Stream>(std::move(stream));
 }

@@ -65,7 +65,10 @@ Result<std::string> resolve_sub_path(const Mount& m) {
 }
 
 // The mount that `path` is on must be shared for bidirectional propagation.
-Result<void> check_shared(const std::string& path) {
+Result<void> check_shared(const std::string& source) {
+  std::error_code ec;
+  const std::string path = std::filesystem::canonical(source, ec);
+  if (ec) return errno_error(ec.value(), "volume " + source);
   SKIFF_TRY(std::string text, files::read("/proc/self/mountinfo", 16U << 20U));
   sys::MountEntry best;
   for (auto& entry : sys::parse_mountinfo(text)) {
@@ -107,17 +110,26 @@ void collect_devices(const std::string& directory, int depth, std::vector<HostDe
   }
 }
 
-Result<HostDevice> find_device(const Device& device) {
+// A directory stands for the devices below it.
+Result<std::vector<HostDevice>> find_devices(const Device& device) {
   struct stat st;
   if (::stat(device.host_path.c_str(), &st) != 0) {
     return errno_error(errno, "device " + device.host_path);
   }
-  if (!S_ISBLK(st.st_mode) && !S_ISCHR(st.st_mode)) {
+  std::vector<HostDevice> out;
+  if (S_ISDIR(st.st_mode)) {
+    collect_devices(device.host_path, 0, out);
+  } else if (S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode)) {
+    out.push_back(from_stat(st, device.host_path));
+  } else {
     return Error{Code::invalid, device.host_path + " is not a device node"};
   }
-  auto d = from_stat(st, device.container_path.empty() ? device.host_path : device.container_path);
-  d.access = device.permissions;
-  return d;
+  for (HostDevice& d : out) {
+    if (!device.container_path.empty())
+      d.path.replace(0, device.host_path.size(), device.container_path);
+    d.access = device.permissions;
+  }
+  return out;
 }
 
 }  // namespace
@@ -149,9 +161,11 @@ Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
   SKIFF_TRY(out.mounts, resolve_mounts(mounts, out.canonical_sources));
   if (privileged) collect_devices("/dev", 0, out.devices);
   for (const auto& d : devices) {
-    SKIFF_TRY(auto found, find_device(d));
-    std::erase_if(out.devices, [&](const HostDevice& other) { return other.path == found.path; });
-    out.devices.push_back(std::move(found));
+    SKIFF_TRY(auto all, find_devices(d));
+    for (HostDevice& found : all) {
+      std::erase_if(out.devices, [&](const HostDevice& other) { return other.path == found.path; });
+      out.devices.push_back(std::move(found));
+    }
   }
   return out;
 }

@@ -180,8 +180,8 @@ Result<void> mount_shm(const SandboxContext& s, const std::string& dir) {
   std::string shm = dir + "/shm";
   SKIFF_CHECK(make_directories(shm, 01777));
   std::string options = fmt::format("mode=1777,size={}", s.config.shm_size_bytes);
-  int r = sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
-                                   options.c_str());
+  int r =
+      sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV, options.c_str());
   if (r < 0) return errno_error(-r, "failed to mount the pod's /dev/shm");
   return {};
 }

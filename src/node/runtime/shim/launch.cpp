@@ -24,6 +24,7 @@ using protocol::Tag;
 using protocol::Type;
 
 constexpr int start_error_code = 128;  // CRI convention for a failed start
+constexpr int execve_error_code = 255;
 
 // The shim reads the outputs without blocking.
 Result<void> open_pipes(sys::Pipe* in, sys::Pipe& out, sys::Pipe& err) {
@@ -137,8 +138,14 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
       runner.run(launch.steps)) {
     ::_exit(0);
   }
+  if (runner.execve_failed()) {
+    // As in runc, the process counts as started: its output has the reason.
+    const std::string line = runner.error() + "\n";
+    (void)!::write(STDERR_FILENO, line.data(), line.size());
+    ::_exit(execve_error_code);
+  }
   std::string text = "F" + runner.error();
-  (void)::send(report, text.data(), std::min<std::size_t>(text.size(), 4000), MSG_NOSIGNAL);
+  (void)!::write(report, text.data(), std::min<std::size_t>(text.size(), 4000));
   ::_exit(127);
 }
 
@@ -233,6 +240,13 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   }
   e.report = std::make_unique<Report>(*this, std::move(report), nullptr, &e);
   loop_.watch(e.report->fd(), *e.report);
+  for (std::size_t i = 3; i < descriptors.size(); ++i) hold_pipe(std::move(descriptors[i]));
+}
+
+void Shim::hold_pipe(UniqueFd read_end) {
+  constexpr std::size_t max_pipes = 256;
+  if (held_pipes_.size() == max_pipes) held_pipes_.pop_front();
+  held_pipes_.emplace_back(loop_, std::move(read_end), held_pipes_);
 }
 
 void Shim::launched(Container* c, Exec* e) {

@@ -1,5 +1,6 @@
 #include "shim/log_splitter.hpp"
 
+#include <algorithm>
 #include <ctime>
 
 namespace skiff::runtime::shim {
@@ -47,10 +48,14 @@ void LogSplitter::feed(std::string_view data, std::int64_t now, std::string& out
   while (!data.empty()) {
     auto newline = data.find('\n');
     std::string_view head = data.substr(0, newline);
-    // A line of exactly max_line bytes, without its newline, is not split.
-    if (pending_.size() + head.size() > max_line) {
-      std::size_t take = max_line - pending_.size();
+    // A line of exactly max_line bytes, without its LF or CR LF, is not split.
+    const bool cr = head.empty() ? pending_.ends_with('\r') : head.ends_with('\r');
+    if (pending_.size() + head.size() > max_line + (cr ? 1 : 0)) {
+      const std::string excess = pending_.substr(std::min(pending_.size(), max_line));
+      pending_.resize(pending_.size() - excess.size());
+      const std::size_t take = max_line - pending_.size();
       emit(data.substr(0, take), 'P', now, out);
+      pending_ = excess;
       data.remove_prefix(take);
       continue;
     }
@@ -58,6 +63,7 @@ void LogSplitter::feed(std::string_view data, std::int64_t now, std::string& out
       pending_.append(head);
       return;
     }
+    if (cr) head.empty() ? pending_.pop_back() : head.remove_suffix(1);
     emit(head, 'F', now, out);
     data.remove_prefix(newline + 1);
   }

@@ -1,6 +1,7 @@
 // Converts a container's output to the CRI log format:
 //   TIMESTAMP STREAM TAG CONTENT NEWLINE, with TAG F for full lines and P for partial ones.
-// Source: kubernetes/design-proposals "CRI: log management"; the 16 KiB limit is containerd's.
+// Source: kubernetes/design-proposals "CRI: log management". As in containerd, the limit is 16 KiB
+// and the CR of a CR LF is dropped.
 #pragma once
 
 #include <cstdint>

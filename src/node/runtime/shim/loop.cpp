@@ -22,13 +22,13 @@ std::int64_t monotonic_nanoseconds() noexcept { return read_clock(CLOCK_MONOTONI
 
 Loop::Loop() : epoll_(::epoll_create1(EPOLL_CLOEXEC)) {}
 
-void Loop::watch(int fd, Watcher& watcher) {
-  epoll_event event{EPOLLIN, {.ptr = &watcher}};
+void Loop::watch(int fd, Watcher& watcher, std::uint32_t events) {
+  epoll_event event{events, {.ptr = &watcher}};
   ::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, fd, &event);
 }
 
-void Loop::change(int fd, Watcher& watcher, bool writable) {
-  epoll_event event{writable ? EPOLLIN | EPOLLOUT : EPOLLIN, {.ptr = &watcher}};
+void Loop::change(int fd, Watcher& watcher, std::uint32_t events) {
+  epoll_event event{events, {.ptr = &watcher}};
   ::epoll_ctl(epoll_.get(), EPOLL_CTL_MOD, fd, &event);
 }
 
@@ -68,7 +68,8 @@ void Client::send(std::string frame, std::vector<UniqueFd> descriptors) {
 void Client::flush() {
   dead_ = dead_ || !connection_.flush(fd_.get());
   const bool wait = connection_.queued() > 0;
-  if (std::exchange(wants_write_, wait) != wait) shim_.loop().change(fd_.get(), *this, wait);
+  if (std::exchange(wants_write_, wait) == wait) return;
+  shim_.loop().change(fd_.get(), *this, wait ? EPOLLIN | EPOLLOUT : EPOLLIN);
 }
 
 void Client::fail(std::uint64_t request, std::string_view message, int exit_code) {

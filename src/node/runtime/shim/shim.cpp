@@ -112,7 +112,8 @@ void Shim::drop_dead_clients() {
     for (auto& e : execs_) {
       if (e.client != gone) continue;
       e.client = nullptr;
-      signal_exec(e, SIGKILL);  // no client waits for the result
+      // No client waits for the result of a probe or hook. A user's command goes on.
+      if (e.kill_descendants || e.report) signal_exec(e, SIGKILL);
     }
     if (shutdown_client_ == gone) shutdown_client_ = nullptr;
     loop_.forget(gone->fd());
@@ -219,9 +220,7 @@ void Shim::attach(Client& client, const Message& m, std::vector<UniqueFd> descri
   }
   Output* streams[] = {c->out.get(), c->err.get()};
   for (std::size_t i = 0; i < descriptors.size() && i < 2; ++i) {
-    ::fcntl(descriptors[i].get(), F_SETFL, O_NONBLOCK);
-    ::fcntl(descriptors[i].get(), F_SETPIPE_SZ, 1 << 20);
-    if (streams[i]) streams[i]->sinks.push_back(std::move(descriptors[i]));
+    if (streams[i]) streams[i]->attach(std::move(descriptors[i]));
   }
   std::vector<UniqueFd> response;
   int input = c->terminal ? c->terminal.get() : c->input.get();

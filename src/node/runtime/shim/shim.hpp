@@ -2,6 +2,8 @@
 // page it touches stays resident for as long as the pod lives.
 #pragma once
 
+#include <sys/epoll.h>
+
 #include <csignal>
 #include <cstdint>
 #include <list>
@@ -35,8 +37,9 @@ class Watcher {
 class Loop {
  public:
   Loop();
-  void watch(int fd, Watcher& watcher);
-  void change(int fd, Watcher& watcher, bool writable);
+  // `events` are those of epoll. Errors and hang-ups are always reported.
+  void watch(int fd, Watcher& watcher, std::uint32_t events = EPOLLIN);
+  void change(int fd, Watcher& watcher, std::uint32_t events);
   void forget(int fd);
   // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: no limit).
   void run_once(std::int64_t deadline);
@@ -93,7 +96,43 @@ class Report final : public Watcher {
   std::string failure_;
 };
 
-// One of a container's output streams.
+// The read end of an output of an exec, which is never read. It keeps the writers from getting
+// SIGPIPE when their client or skiff goes away; as in containerd, they block once the pipe is full.
+// Removes itself from `owner` when the last writer has closed the pipe.
+class HeldPipe final : public Watcher {
+ public:
+  HeldPipe(Loop& loop, UniqueFd fd, std::list<HeldPipe>& owner);
+  ~HeldPipe() override { loop_.forget(fd_.get()); }
+  void ready() override;
+
+ private:
+  Loop& loop_;
+  UniqueFd fd_;
+  std::list<HeldPipe>& owner_;
+};
+
+class Output;
+
+// The pipe to a client that is attached to an Output.
+class Sink final : public Watcher {
+ public:
+  Sink(Loop& loop, Output& source, UniqueFd fd);
+  // Enlarges the pipe for what is still pending.
+  ~Sink() override;
+  void ready() override;
+  // Keeps what does not fit into the pipe. Returns false if the client is gone.
+  bool write(std::string_view data);
+  bool full() const noexcept { return !pending_.empty(); }
+
+ private:
+  Loop& loop_;
+  Output& source_;
+  UniqueFd fd_;
+  std::string pending_;
+};
+
+// One of a container's output streams. As in containerd, it is not read while an attached client
+// is behind, so that the client loses nothing.
 class Output final : public Watcher {
  public:
   Output(Shim& shim, Container& container, UniqueFd fd, std::string_view stream)
@@ -104,7 +143,9 @@ class Output final : public Watcher {
   bool read_some();  // false at EOF, or if the read would block
   void close();
   int fd() const noexcept { return fd_.get(); }
-  std::vector<UniqueFd> sinks;  // attached readers
+  void attach(UniqueFd pipe);
+  // Removes `gone`, if any, and pauses or resumes reading as the other sinks require.
+  void update_sinks(const Sink* gone = nullptr);
 
  private:
   void deliver(std::string_view data);
@@ -112,6 +153,8 @@ class Output final : public Watcher {
   Container& container_;
   UniqueFd fd_;
   LogSplitter splitter_;
+  std::list<Sink> sinks_;
+  bool paused_ = false;
 };
 
 struct Container {
@@ -198,6 +241,7 @@ class Shim {
   pid_t fork_process(const Launch& launch, UniqueFd& report, std::unique_ptr<LateFork>& late_fork);
   [[noreturn]] void run_child(const Launch& launch, int report, LateFork* late_fork);
   void watch_streams(Container& c, UniqueFd out, UniqueFd err);
+  void hold_pipe(UniqueFd read_end);
   void handle_exit(Container& c, int status);
   void handle_exit(Exec& e, int status);
   void finish(Container& c);
@@ -220,6 +264,7 @@ class Shim {
   Callback on_signal_{*this, &Shim::reap};
   std::list<Container> containers_;
   std::list<Exec> execs_;
+  std::list<HeldPipe> held_pipes_;
   std::list<Client> clients_;
   // Deadline for the first connection, in case skiff died during startup.
   std::int64_t connect_deadline_;

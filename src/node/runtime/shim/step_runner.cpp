@@ -7,8 +7,8 @@
 #include <sched.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -17,6 +17,7 @@
 #include <csignal>
 #include <utility>
 
+#include "passwd.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/descriptor_passing.hpp"
 
@@ -118,12 +119,13 @@ int StepRunner::apply_process_setting(Step step, StepFields& f) {
       ::umask(static_cast<mode_t>(f.number()));
       return 0;
     case Step::directory:
-      return working_directory(f.text());
+      return working_directory(f);
     case Step::credentials:
       return credentials(f);
     case Step::capabilities:
       return capabilities(f);
     case Step::no_new_privileges:
+      no_new_privileges_ = true;
       return system_.prctl(PR_SET_NO_NEW_PRIVS, 1, 0);
     case Step::seccomp:
       return seccomp(f);
@@ -202,14 +204,43 @@ int StepRunner::terminal(uid_t uid, bool console) {
 
 // chdir(2) would follow a link to /proc/self/fd/N out of the root (CVE-2024-21626).
 int StepRunner::enter_directory(const char* path) {
-  const int fd = open_or_create(path, true);
+  const int fd = creates_cwd_ ? open_or_create(path, true) : resolve(path, Links::follow);
   if (fd < 0) return fd;
   const int r = system_.change_directory(fd);
   system_.close(fd);
   return r;
 }
 
-int StepRunner::working_directory(const char* path) {
+// Empty unless it is a regular file. The container controls it, and may link it to anything.
+std::string StepRunner::read_passwd() {
+  constexpr std::size_t max_bytes = 1U << 20U;
+  const UniqueFd found(resolve("/etc/passwd", Links::follow));
+  struct stat st {};
+  // The files of procfs have no size.
+  if (::fstat(found.get(), &st) < 0 || !S_ISREG(st.st_mode) || st.st_size == 0) return {};
+  // /proc/self may not exist here, so the path is resolved again, and must give the same file.
+  const UniqueFd fd(system_.open_at(AT_FDCWD, "/etc/passwd", O_RDONLY | O_NONBLOCK | O_NOCTTY, 0,
+                                    RESOLVE_NO_MAGICLINKS));
+  struct stat same {};
+  if (::fstat(fd.get(), &same) < 0 || same.st_dev != st.st_dev || same.st_ino != st.st_ino)
+    return {};
+  std::string text(static_cast<std::size_t>(std::min<std::int64_t>(st.st_size, max_bytes)), '\0');
+  const ssize_t n = ::read(fd.get(), text.data(), text.size());
+  text.resize(n < 0 ? 0 : static_cast<std::size_t>(n));
+  return text;
+}
+
+int StepRunner::working_directory(StepFields& f) {
+  const char* path = f.text();
+  const std::uint64_t flags = f.done() ? 0 : f.number();
+  if (path[0] != '/') {
+    error_ = std::string("the working directory ") + path + " must be an absolute path";
+    return -EINVAL;
+  }
+  if (flags & directory_find_home) {
+    home_ = home_directory(read_passwd(), static_cast<std::int64_t>(f.number()));
+  }
+  creates_cwd_ = (flags & directory_must_exist) == 0;
   int r = enter_directory(path);
   if (r == -EACCES || r == -EPERM) {
     deferred_cwd_ = path;
@@ -273,15 +304,20 @@ int StepRunner::capabilities(StepFields& f) {
 }
 
 int StepRunner::seccomp(StepFields& f) {
-  auto flags = static_cast<unsigned>(f.number());
-  auto program = f.view();
+  filter_flags_ = static_cast<unsigned>(f.number());
   if (int r = close_descriptors(); r < 0) return r;  // the filter may deny it
   // The plan is packed; the kernel wants instructions aligned.
-  std::string aligned = late_fork_ ? late_fork_->seccomp_prefix() : std::string();
-  aligned += program;
-  sock_fprog filter{static_cast<unsigned short>(aligned.size() / sizeof(sock_filter)),
-                    reinterpret_cast<sock_filter*>(aligned.data())};
-  return system_.load_seccomp(filter, flags);
+  filter_ = late_fork_ ? late_fork_->seccomp_prefix() : std::string();
+  filter_ += f.view();
+  // As in runc, a profile for a process with no_new_privs need not allow the search for its
+  // program.
+  return no_new_privileges_ ? 0 : load_filter();
+}
+
+int StepRunner::load_filter() {
+  sock_fprog filter{static_cast<unsigned short>(filter_.size() / sizeof(sock_filter)),
+                    reinterpret_cast<sock_filter*>(filter_.data())};
+  return system_.load_seccomp(filter, filter_flags_);
 }
 
 // Searches PATH like a shell or Go's exec.LookPath, with the same error messages.
@@ -290,7 +326,9 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
     struct stat st;
     if (::stat(path.c_str(), &st) < 0) return -errno;
     if (S_ISDIR(st.st_mode)) return -EISDIR;
-    return (st.st_mode & 0111) != 0 ? 0 : -EACCES;
+    // This also notices a noexec mount. An old kernel or the seccomp filter may refuse the call.
+    const long r = ::syscall(SYS_faccessat2, AT_FDCWD, path.c_str(), X_OK, AT_EACCESS);
+    return (st.st_mode & 0111) == 0 || (r < 0 && errno == EACCES) ? -EACCES : 0;
   };
   if (name.find('/') != std::string::npos) {
     int r = check(name);
@@ -308,18 +346,16 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
   const std::string_view path = search_path ? search_path : "/usr/sbin:/usr/bin:/sbin:/bin";
   for (const std::string_view directory : split(path, ':')) {
     out = std::string(directory.empty() ? "." : directory) + "/" + name;
-    if (!name.empty() && check(out) == 0) return 0;
+    if (name.empty() || check(out) != 0) continue;
+    if (out.starts_with('/')) return 0;
+    error_ = "exec: \"" + name + "\": cannot run executable found relative to current directory";
+    return -EACCES;
   }
   error_ = "exec: \"" + name + "\": executable file not found in $PATH";
   return -ENOENT;
 }
 
 int StepRunner::execute(StepFields& f) {
-  if (report_ >= 0) (void)::send(report_, &about_to_exec, 1, MSG_NOSIGNAL);
-  if (int r = late_fork_ ? late_fork_->enter(has_terminal_) : 0; r < 0) {
-    error_ = std::string("failed to start a process in the PID namespace: ") + sys::error_text(r);
-    return r;
-  }
   if (deferred_cwd_) {
     if (int r = enter_directory(deferred_cwd_); r < 0) {
       error_ = std::string("failed to change to the working directory ") + deferred_cwd_ + ": " +
@@ -328,14 +364,25 @@ int StepRunner::execute(StepFields& f) {
     }
   }
   const std::vector<std::string> args = f.texts();
-  const std::vector<std::string> env = f.texts();
+  std::vector<std::string> env = f.texts();
   if (!f.ok() || args.empty()) return -EBADMSG;
   const char* search_path = nullptr;
-  for (const std::string& variable : env) {
+  for (std::string& variable : env) {
+    if (!home_.empty() && variable.starts_with("HOME=")) variable = "HOME=" + home_;
     if (variable.starts_with("PATH=")) search_path = variable.c_str() + 5;
   }
   std::string program;
   if (int r = find_program(args[0], search_path, program); r < 0) return r;
+  // Profiles that work with runc allow write(2), but not always send(2).
+  if (report_ >= 0) (void)!::write(report_, &about_to_exec, 1);
+  if (int r = no_new_privileges_ && !filter_.empty() ? load_filter() : 0; r < 0) {
+    error_ = std::string(describe(Step::seccomp)) + ": " + sys::error_text(r);
+    return r;
+  }
+  if (int r = late_fork_ ? late_fork_->enter(has_terminal_) : 0; r < 0) {
+    error_ = std::string("failed to start a process in the PID namespace: ") + sys::error_text(r);
+    return r;
+  }
   // The image supplies these programs, so they run only now that the process is confined.
   for (const HookCall& hook : start_hooks_) {
     if (const auto done = run_hook(hook, ::getpid()); !done) {
@@ -343,7 +390,9 @@ int StepRunner::execute(StepFields& f) {
       return -ECANCELED;
     }
   }
-  return execute(program, args, env);
+  const int r = execute(program, args, env);
+  execve_failed_ = true;
+  return r;
 }
 
 int StepRunner::execute(const std::string& program, const std::vector<std::string>& args,

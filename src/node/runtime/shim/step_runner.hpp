@@ -41,6 +41,8 @@ class StepRunner {
   int execute(const std::string& program, const std::vector<std::string>& args,
               const std::vector<std::string>& env);
   const std::string& error() const noexcept { return error_; }
+  // Whether run() has failed in execve(2), after the program was found.
+  bool execve_failed() const noexcept { return execve_failed_; }
   // The errno of the step that failed in run(), or 0.
   int error_number() const noexcept { return error_number_; }
 
@@ -97,8 +99,10 @@ class StepRunner {
   int close_descriptors();
   int capabilities(StepFields& f);
   int seccomp(StepFields& f);
+  int load_filter();
   int enter_directory(const char* path);
-  int working_directory(const char* path);
+  int working_directory(StepFields& f);
+  std::string read_passwd();
   int execute(StepFields& f);
   int find_program(const std::string& name, const char* search_path, std::string& out);
 
@@ -132,6 +136,12 @@ class StepRunner {
   bool descriptors_closed_ = false;
   int userns_fd_ = -1;                  // the pod's user namespace, once it is used
   const char* deferred_cwd_ = nullptr;  // entered after the switch to the container's user
+  bool no_new_privileges_ = false;
+  std::string filter_;  // a seccomp program that is not loaded yet
+  unsigned filter_flags_ = 0;
+  bool creates_cwd_ = true;
+  std::string home_;  // replaces the value of HOME, unless empty
+  bool execve_failed_ = false;
   std::string error_;
   int error_number_ = 0;
 };

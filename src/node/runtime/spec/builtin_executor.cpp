@@ -364,6 +364,9 @@ class PlanCompiler {
     }
     const std::string& cwd = p.cwd;
     steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
+    steps_.number((is_init_process ? 0 : std::uint64_t{directory_must_exist}) |
+                  (p.default_home ? std::uint64_t{directory_find_home} : 0));
+    steps_.number(uid);
     if (read_only_root) steps_.begin(Step::read_only_root);
     steps_.begin(Step::umask).number(0022);
     const bool no_new_privileges = p.no_new_privileges;

@@ -4,31 +4,33 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "spec/mount_order.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-std::vector<std::string> environment(const OciInputs& in) {
+void set_environment(const OciInputs& in, oci::Process& process) {
   const auto& c = *in.container;
-  std::vector<std::string> env;
+  oci::Strings& env = process.env;
   std::map<std::string, std::size_t> positions;
   const auto set = [&](const std::string& name, const std::string& value) {
     const auto [it, added] = positions.try_emplace(name, env.size());
     (added ? env.emplace_back() : env[it->second]) = name + "=" + value;
   };
   set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
-  set("HOSTNAME", in.hostname);
   if (c.tty) set("TERM", "xterm");
+  set("HOSTNAME", in.hostname);
   for (const auto& entry : c.image_config.env) {
     auto equals = entry.find('=');
     if (equals != std::string::npos) set(entry.substr(0, equals), entry.substr(equals + 1));
   }
   for (const auto& [name, value] : c.env) set(name, value);
   const auto home = positions.find("HOME");
-  if (home == positions.end() || env[home->second] == "HOME=") set("HOME", in.user.home);
-  return env;
+  process.default_home = home == positions.end() || env[home->second] == "HOME=";
+  if (process.default_home) set("HOME", in.user.home);
 }
 
 oci::Strings capability_names(sys::CapabilitySet set) {
@@ -40,11 +42,16 @@ oci::Strings capability_names(sys::CapabilitySet set) {
   return out;
 }
 
-Result<oci::Strings> capabilities(const SecurityContext& security) {
+oci::Strings capabilities(const SecurityContext& security) {
   sys::CapabilitySet set = sys::all_capabilities();
   if (!security.privileged) {
-    SKIFF_TRY(set, sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
-                                            security.drop_capabilities));
+    std::vector<std::string> unknown;
+    set = sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
+                                   security.drop_capabilities, &unknown);
+    if (!unknown.empty()) {
+      log::warn("runtime", "ignoring unknown capabilities; name them without the prefix CAP_",
+                {{"names", join(unknown, ",").substr(0, 256)}});
+    }
   }
   set &= sys::bounding_capabilities();  // cannot exceed our bounding set
   return capability_names(set);
@@ -52,11 +59,12 @@ Result<oci::Strings> capabilities(const SecurityContext& security) {
 
 Result<oci::Process> process(const OciInputs& in) {
   const auto& c = *in.container;
-  oci::Process out{.terminal = c.tty, .user = in.user, .env = environment(in)};
+  oci::Process out{.terminal = c.tty, .user = in.user};
+  set_environment(in, out);
   SKIFF_TRY(out.args, effective_command(c));
   out.cwd = !c.working_dir.empty() ? c.working_dir : c.image_config.working_dir;
-  if (!out.cwd.starts_with('/')) out.cwd.insert(0, "/");
-  SKIFF_TRY(out.bounding, capabilities(c.security));
+  if (out.cwd.empty()) out.cwd = "/";
+  out.bounding = capabilities(c.security);
   out.effective = out.permitted = out.bounding;
   out.no_new_privileges = c.security.no_new_privileges && !c.security.privileged;
   out.oom_score_adj = c.resources.oom_score_adj;
@@ -248,7 +256,9 @@ oci::Process make_exec_process(const oci::Spec& config, const std::vector<std::s
   out.args = command;
   out.terminal = tty;
   const auto is_term = [](const std::string& variable) { return variable.starts_with("TERM="); };
-  if (tty && std::ranges::none_of(out.env, is_term)) out.env.emplace_back("TERM=xterm");
+  if (!tty) return out;
+  const auto term = std::ranges::find_if(out.env, is_term);
+  (term == out.env.end() ? out.env.emplace_back() : *term) = "TERM=xterm";
   return out;
 }
 

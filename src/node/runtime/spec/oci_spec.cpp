@@ -77,6 +77,7 @@ static void json_fields(api::JsonFields& f, Process& p) {
   f.required("user", p.user);
   f("args", p.args);
   f("env", p.env);
+  f.omit_empty("skiffDefaultHome", p.default_home);
   f("cwd", p.cwd);
   f.object("capabilities")("bounding", p.bounding);
   f.object("capabilities")("effective", p.effective);

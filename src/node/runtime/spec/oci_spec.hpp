@@ -27,6 +27,9 @@ struct Process {
   bool terminal = false;
   UserIds user;
   Strings args, env;
+  // HOME in `env` is a default from the image. The shim looks it up again, since a volume or the
+  // container may replace /etc/passwd.
+  bool default_home = false;
   std::string cwd;
   Strings bounding, effective, permitted;  // capabilities
   bool no_new_privileges = false;

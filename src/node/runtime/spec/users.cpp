@@ -1,6 +1,7 @@
 #include "spec/users.hpp"
 
 #include "image/layer_stack.hpp"
+#include "passwd.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -8,44 +9,19 @@
 namespace skiff::runtime {
 namespace {
 
-struct PasswdEntry {
-  std::string name;
-  std::int64_t uid = -1;
-  std::int64_t gid = -1;
-  std::string home;
-};
-
-std::optional<std::int64_t> number(std::string_view text) {
-  if (text.starts_with('+')) text.remove_prefix(1);  // other runtimes accept a sign
-  return parse_integer(text);
-}
-
-template <class Match>
-std::optional<PasswdEntry> find_passwd(std::string_view text, Match match) {
-  for (auto line : split(text, '\n')) {
-    auto f = split(line, ':');
-    if (f.size() < 4 || line.starts_with('#')) continue;
-    auto uid = number(f[2]);
-    auto gid = number(f[3]);
-    if (!uid || !gid) continue;
-    PasswdEntry entry{std::string(f[0]), *uid, *gid, f.size() > 5 ? std::string(f[5]) : ""};
-    if (match(entry)) return entry;
-  }
-  return std::nullopt;
-}
-
 // Calls `visit(name, gid, members)` for each group.
 template <class Visit>
 void for_each_group(std::string_view text, Visit visit) {
   for (auto line : split(text, '\n')) {
+    line = trim(line);
     auto f = split(line, ':');
     if (f.size() < 3 || line.starts_with('#')) continue;
-    if (auto gid = number(f[2])) visit(f[0], *gid, f.size() > 3 ? f[3] : std::string_view());
+    if (auto gid = parse_id(f[2])) visit(f[0], *gid, f.size() > 3 ? f[3] : std::string_view());
   }
 }
 
 Result<std::int64_t> group_id(std::string_view name, std::string_view text) {
-  std::optional<std::int64_t> found = number(name);
+  std::optional<std::int64_t> found = parse_id(name);
   for_each_group(text, [&](std::string_view group, std::int64_t gid, std::string_view) {
     if (group == name && !found) found = gid;
   });
@@ -81,7 +57,7 @@ std::string read_image_file(const std::vector<std::string>& lower_dirs, const st
 std::optional<std::int64_t> image_uid(std::string_view image_user) {
   const std::string_view user = image_user.substr(0, image_user.find(':'));
   if (user.empty()) return 0;
-  return number(user);
+  return parse_id(user);
 }
 
 Result<UserIds> resolve_user(const SecurityContext& security, std::string_view image_user,
@@ -104,10 +80,8 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
     }
     ids.uid = entry->uid;
   }
-  // As in runc, the first entry with the UID gives the home directory.
-  const auto first = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
-  if (first && !first->home.empty()) ids.home = first->home;
-  if (!entry) entry = first;
+  ids.home = home_directory(passwd, ids.uid);
+  if (!entry) entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
   if (entry) ids.gid = entry->gid;
   if (!named_group.empty()) {
     SKIFF_TRY(ids.gid, group_id(named_group, group));

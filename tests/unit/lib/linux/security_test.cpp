@@ -118,11 +118,13 @@ TEST_CASE("added and dropped capabilities") {
       {{"ALL"}, {"SYS_ADMIN"}, all_capabilities() & ~caps({"SYS_ADMIN"})},
       {{"KILL"}, {"KILL"}, caps({"CHOWN"})},
       {{"ALL"}, {"ALL"}, 0},
+      {{"FLY", "CAP_SYS_ADMIN", "CAP_ALL"}, {}, base},
+      {{}, {"FLY", "CAP_KILL"}, caps({"CHOWN"})},
   };
-  for (const auto& row : rows) CHECK(*adjust_capabilities(base, row.add, row.drop) == row.want);
-  auto bad = adjust_capabilities(base, {"FLY"}, {});
-  REQUIRE(bad.has_error());
-  CHECK(bad.error().message == "unknown capability \"FLY\"");
+  for (const auto& row : rows) CHECK(adjust_capabilities(base, row.add, row.drop) == row.want);
+  std::vector<std::string> unknown;
+  adjust_capabilities(base, {"kill", "CAP_KILL"}, {"all", "FLY"}, &unknown);
+  CHECK(unknown == std::vector<std::string>{"CAP_KILL", "FLY"});
 }
 
 TEST_CASE("the default seccomp filter allows ordinary calls and blocks dangerous ones") {

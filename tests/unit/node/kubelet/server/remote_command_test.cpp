@@ -6,6 +6,7 @@
 
 #include <boost/asio/io_context.hpp>
 #include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
 
 #include "server/port_forward.hpp"
 #include "skiff/api/codec.hpp"
@@ -88,7 +89,7 @@ class Process final : public runtime::Stream {
 };
 
 struct Session {
-  Session() {
+  explicit Session(bool terminal = false) {
     auto client_owner = std::make_unique<Client>(env.executor);
     auto process_owner = std::make_unique<Process>(env.executor);
     client = client_owner.get();
@@ -96,6 +97,7 @@ struct Session {
     RemoteChannels channels;
     channels.link = std::move(client_owner);
     channels.numbers = {0, 1, 2, 3, 4};
+    channels.terminal = terminal;
     command = std::make_unique<RemoteCommand>(env, std::move(channels), RemoteCommand::Mode::exec);
     auto start = [](std::unique_ptr<Process> p) -> RemoteCommand::Start { co_return std::move(p); };
     tasks.spawn("command", command->run(start(std::move(process_owner)), stop.wait()));
@@ -118,15 +120,21 @@ struct Session {
 }  // namespace
 
 TEST_CASE("command output precedes the exit status") {
-  Session s;
+  const bool terminal = GENERATE(false, true);
+  Session s(terminal);
   s.settle();
   Process::write(s.process->out[1], "out");
   s.settle();
   Process::write(s.process->err[1], "err");
   Process::write(s.process->out[1], "last");
   s.process->end(3);
-  // The session does not wait for pipes that a child process keeps open.
   s.settle(1s);
+  if (!terminal) {  // a background process still has the pipes
+    Process::write(s.process->out[1], "late");
+    for (auto* ends : {&s.process->out, &s.process->err}) ::close(std::exchange((*ends)[1], -1));
+    s.settle(1s);
+    CHECK(s.client->heard.ends_with("1:late 3:Failure 1. 2. 3. bye"));
+  }
   CHECK(s.tasks.size() == 0);
   CHECK(s.client->heard.starts_with("1:out "));
   CHECK(s.client->heard.find("1:last ") < s.client->heard.find("3:Failure "));

@@ -195,6 +195,15 @@ TEST_CASE("missing volume directories are created, and subPaths cannot escape") 
   }
 }
 
+TEST_CASE("a directory of devices stands for those in it") {
+  const auto paths = resolve_host_paths({}, {{"/dev", "/inside", "r"}}, false);
+  REQUIRE(paths.has_value());
+  const auto null = std::ranges::find(paths->devices, "/inside/null", &HostDevice::path);
+  REQUIRE(null != paths->devices.end());
+  CHECK((null->major == 1 && null->minor == 3 && null->access == "r"));
+  CHECK(resolve_host_paths({}, {{"/proc/version", "", "r"}}, false).has_error());
+}
+
 TEST_CASE("a subPath through a relative link resolves while other files are renamed") {
   Directory d;
   d.put("volume/run/file", "");

@@ -208,7 +208,7 @@ TEST_CASE("the OCI configuration of an ordinary container") {
   Fixture f;
   f.container.image_config.env = {"PATH=/opt/bin", "A=image", "B=image", "broken"};
   f.container.env = {{"A", "pod"}, {"C", "x=y"}};
-  f.container.working_dir = "work";
+  f.container.working_dir = "/work";
   f.in.user = {101, 102, {102, 500}, "/srv/web"};
   f.in.mounts = {{"/data/deep", "/v1", "", false, false, false, Propagation::bidirectional},
                  {"/data", "/v2", "", true, false, false, Propagation::host_to_container},
