@@ -41,6 +41,30 @@ const BIO_METHOD* sink_method() {
   return method;
 }
 
+// Passes the records of one session through another, which is the BIO's data.
+int nested_read(BIO* bio, char* data, int size) {
+  SSL* outer = static_cast<SSL*>(BIO_get_data(bio));
+  BIO_clear_retry_flags(bio);
+  const int n = SSL_read(outer, data, size);
+  if (n <= 0 && SSL_get_error(outer, n) == SSL_ERROR_WANT_READ) BIO_set_retry_read(bio);
+  return n;
+}
+
+int nested_write(BIO* bio, const char* data, int size) {
+  return SSL_write(static_cast<SSL*>(BIO_get_data(bio)), data, size);
+}
+
+const BIO_METHOD* nested_method() {
+  static const BIO_METHOD* const method = [] {
+    BIO_METHOD* m = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "skiff nested");
+    BIO_meth_set_read(m, nested_read);
+    BIO_meth_set_write(m, nested_write);
+    BIO_meth_set_ctrl(m, sink_control);
+    return m;
+  }();
+  return method;
+}
+
 bool is_certificate_error(int reason) {
   return reason == SSL_R_CERTIFICATE_VERIFY_FAILED || reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
          reason == SSL_R_SSLV3_ALERT_BAD_CERTIFICATE ||
@@ -54,7 +78,8 @@ Error handshake_error(SSL* ssl, int ssl_error) {
   const int reason = ERR_GET_REASON(code);
   if (code == 0 || ssl_error == SSL_ERROR_SYSCALL || reason == SSL_R_UNEXPECTED_EOF_WHILE_READING) {
     ERR_clear_error();
-    return {Code::unavailable, "the connection closed during the TLS handshake"};
+    return {Code::unavailable, "the connection closed during the TLS handshake", nullptr,
+            kConnectionClosed};
   }
   if (reason == SSL_R_HTTP_REQUEST || reason == SSL_R_WRONG_VERSION_NUMBER) {
     ERR_clear_error();
@@ -112,10 +137,11 @@ Stream::Stream(const Executor& executor, int fd, Scratch& scratch)
 Stream::~Stream() { close(); }
 
 void Stream::set_tls(SslPtr ssl) {
-  BIO* source = BIO_new_socket(native(), BIO_NOCLOSE);
-  BIO* sink = BIO_new(sink_method());
+  outer_ssl_ = std::move(ssl_);
+  BIO* sink = BIO_new(outer_ssl_ ? nested_method() : sink_method());
+  BIO* source = outer_ssl_ ? sink : BIO_new_socket(native(), BIO_NOCLOSE);
   SKIFF_ENSURE(source != nullptr && sink != nullptr, "failed to create an OpenSSL BIO");
-  BIO_set_data(sink, &scratch_);
+  BIO_set_data(sink, outer_ssl_ ? static_cast<void*>(outer_ssl_.get()) : &scratch_);
   BIO_set_init(sink, 1);
   SSL_set_bio(ssl.get(), source, sink);
   ssl_ = std::move(ssl);
@@ -183,7 +209,8 @@ Task<Result<void>> Stream::handshake() {
 }
 
 bool Stream::has_buffered() const noexcept {
-  return read_status_ != IoStatus::ok || (ssl_ && SSL_has_pending(ssl_.get()) == 1);
+  return read_status_ != IoStatus::ok || (ssl_ && SSL_has_pending(ssl_.get()) == 1) ||
+         (outer_ssl_ && SSL_has_pending(outer_ssl_.get()) == 1);
 }
 
 std::size_t Stream::readable_bytes() noexcept {

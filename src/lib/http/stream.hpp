@@ -67,6 +67,7 @@ class Stream {
   Stream& operator=(const Stream&) = delete;
   ~Stream();
 
+  // A second session runs inside the first, as in a tunnel through an https proxy.
   void set_tls(SslPtr ssl);
   const ssl_st* tls() const noexcept { return ssl_.get(); }
   // Code::bad_request: the peer speaks plain HTTP; Code::unauthorized: a certificate was refused;
@@ -124,6 +125,7 @@ class Stream {
 
   asio::posix::stream_descriptor socket_;
   Scratch& scratch_;
+  SslPtr outer_ssl_;  // carries the records of `ssl_`; usually null
   SslPtr ssl_;
   std::string unsent_;  // ciphertext the kernel did not take
   std::function<void()> before_wait_;

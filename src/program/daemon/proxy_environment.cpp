@@ -61,9 +61,10 @@ std::vector<std::string> local_proxy_environment(const std::string& path, const 
     if (name == "NO_PROXY") {
       no_proxy += "," + value;
     } else if (name.starts_with("HTTP") && proxy && http::bypasses_proxy(proxy->url, "")) {
-      const std::size_t at = value.rfind('@');
-      const std::string scheme_and_user =
-          at == std::string::npos ? "http://" : value.substr(0, at + 1);
+      const std::size_t at = value.rfind('@'), scheme_end = value.find("://");
+      std::string scheme_and_user = "http://";
+      if (scheme_end != std::string::npos) scheme_and_user = value.substr(0, scheme_end + 3);
+      if (at != std::string::npos) scheme_and_user = value.substr(0, at + 1);
       variables.push_back(
           fmt::format("{}={}{}:{}", name, scheme_and_user, loopback_host, proxy->url.port));
     } else if (name.starts_with("SSL_CERT_") && value.starts_with('/')) {

@@ -1,4 +1,4 @@
-// Outgoing requests through an HTTP proxy, configured as for Go programs (package httpproxy):
+// Outgoing requests through a proxy, configured as for Go programs (package httpproxy):
 // HTTP_PROXY for http URLs, HTTPS_PROXY for https URLs, and NO_PROXY, each also in lower case.
 #pragma once
 
@@ -22,12 +22,21 @@ void allow_proxy(ClientRequest& request);
 void set_proxy_exceptions(std::string list);
 std::string proxy_exceptions();
 
-struct ProxyServer {
-  Url url;
-  std::string authorization;  // value of Proxy-Authorization; "" for none
+struct ProxyLogin {
+  std::string user, password;
+  std::string authorization() const;  // the value of Proxy-Authorization
+};
 
-  // Parses "[http://][USER:PASSWORD@]HOST[:PORT]". Fails with bad_request for other schemes. Errors
-  // do not contain the credentials.
+enum class ProxyProtocol : std::uint8_t { http, socks5 };
+
+struct ProxyServer {
+  ProxyProtocol protocol = ProxyProtocol::http;
+  Url url;  // `tls` is set for an https proxy
+  std::optional<ProxyLogin> login;
+
+  // Parses "[SCHEME://][USER:PASSWORD@]HOST[:PORT]". The scheme is http (the default), https, or
+  // socks5 or socks5h, which are the same. Fails with bad_request. Errors do not contain the
+  // credentials.
   static Result<ProxyServer> parse(std::string_view text);
 };
 

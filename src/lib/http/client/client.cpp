@@ -5,7 +5,7 @@
 #include <span>
 
 #include "client/response_reader.hpp"
-#include "skiff/lib/base/ip_address.hpp"
+#include "client/tunnel.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
@@ -30,31 +30,20 @@ std::string origin_of(const Url& url) {
   return (url.tls ? "https://" : "http://") + url.authority();
 }
 
-// Asks the proxy at the other end of `stream` for a tunnel to `url` (RFC 9110 section 9.3.6).
-Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorization) {
-  constexpr std::size_t kMaxHeader = 64 * 1024;
-  const std::string target = join_host_port(url.host, url.port);
-  Outgoing out;
-  out.head = "CONNECT " + target + " HTTP/1.1\r\nHost: " + target + "\r\n";
-  if (!authorization.empty()) out.head += "Proxy-Authorization: " + authorization + "\r\n";
-  out.head += "\r\n";
-  while (stream->write_now(out) == IoStatus::would_block) co_await stream->writable();
-  // Nothing follows a successful response until the client has begun the TLS handshake.
-  std::string header, buffer(1024, '\0');
-  while (header.find("\r\n\r\n") == std::string::npos) {
-    const IoResult read = co_await stream->read_some(buffer);
-    if (read.status != IoStatus::ok || header.size() > kMaxHeader) {
-      co_return Error{Code::unavailable, "no valid response to CONNECT"};
-    }
-    header.append(buffer, 0, read.bytes);
+// Whether `proxy` relays the bytes of a connection to `url`, instead of forwarding each request.
+bool needs_tunnel(const ProxyServer& proxy, const Url& url) {
+  return url.tls || proxy.protocol == ProxyProtocol::socks5;
+}
+
+Task<Result<void>> connect_through(Pool* pool, Stream* stream, ProxyServer proxy, Url url) {
+  if (proxy.url.tls) {
+    SKIFF_CO_TRY(SslPtr session,
+                 pool->tls->client_session(pool->env.clock->wall(), proxy.url.host));
+    stream->set_tls(std::move(session));
+    SKIFF_CO_CHECK(co_await stream->handshake());
   }
-  std::string_view line = header;
-  const bool is_http = next_token(line, ' ').starts_with("HTTP/1.");
-  const int status = is_http ? parse_integer<int>(line.substr(0, 3)).value_or(0) : 0;
-  if (status / 100 == 2) co_return Result<void>();
-  std::string message = fmt::format("CONNECT failed with status {}", status);
-  if (status == 407) message += "; check the user and password in HTTPS_PROXY or proxy-url";
-  co_return Error{Code::unavailable, std::move(message)};
+  if (!needs_tunnel(proxy, url)) co_return Result<void>();
+  co_return co_await open_tunnel(stream, std::move(proxy), std::move(url));
 }
 
 using Connected = Result<std::unique_ptr<Stream>>;
@@ -166,8 +155,8 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
                                                     bool may_resume) {
   const Url peer = proxy ? proxy->url : url;
   Result<std::unique_ptr<Stream>> stream = co_await connect_tcp(peer);
-  if (stream && proxy && url.tls) {
-    const Result<void> opened = co_await open_tunnel(stream->get(), url, proxy->authorization);
+  if (stream && proxy) {
+    const Result<void> opened = co_await connect_through(this, stream->get(), *proxy, url);
     if (!opened) stream = opened.error();
   }
   if (!stream && proxy) {
@@ -240,13 +229,13 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
   } else if (request.headers.has(kProxyAllowed)) {
     SKIFF_TRY(out.proxy, proxy_for(out.url));
   }
-  if (out.proxy && !out.url.tls) {
+  if (out.proxy && !needs_tunnel(*out.proxy, out.url)) {
     out.url.target = out.origin + out.url.target;  // absolute form (RFC 9112 section 3.2.2)
-    if (!out.proxy->authorization.empty()) {
-      request.headers.set("Proxy-Authorization", out.proxy->authorization);
+    if (out.proxy->login) {
+      request.headers.set("Proxy-Authorization", out.proxy->login->authorization());
     }
   }
-  if (out.proxy) out.origin += " via " + out.proxy->url.authority();
+  if (out.proxy) out.origin += " via " + origin_of(out.proxy->url);
   out.method = request.method;
   out.sent = request.sent;
   Framing framing;
@@ -278,7 +267,7 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
 // Sends the request and reads the response header.
 Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool,
                                                       Prepared* request) {
-  if (request->url.tls && !pool->tls) {
+  if ((request->url.tls || (request->proxy && request->proxy->url.tls)) && !pool->tls) {
     SKIFF_CO_CHECK(co_await pool->make_tls());
   }
   std::unique_ptr<Stream> stream = request->body_follows ? nullptr : pool->take(request->origin);

@@ -22,26 +22,37 @@ std::optional<IpAddress> unmapped_address(std::string_view text) {
   return address->v4_mapped() ? IpAddress{false, {b[12], b[13], b[14], b[15]}} : *address;
 }
 
-bool in_cidr(const IpAddress& address, std::string_view cidr) {
-  const Result<Prefix> prefix = Prefix::parse(cidr);
-  return prefix && prefix->contains(address);
+bool in_cidr(const IpAddress& address, const Prefix& prefix) {
+  if (!prefix.address.v4_mapped() || prefix.length < 96) return prefix.contains(address);
+  const Result<IpAddress> mapped = IpAddress::parse("::ffff:" + address.to_string());
+  return mapped && prefix.contains(*mapped);
+}
+
+// Splits "HOST:PORT" and "[HOST]:PORT". Anything else, also "[HOST]", is all host.
+std::pair<std::string_view, std::string_view> split_optional_port(std::string_view entry) {
+  const std::size_t colon = entry.rfind(':');
+  if (colon == std::string_view::npos) return {entry, ""};
+  const std::string_view host = entry.substr(0, colon), port = entry.substr(colon + 1);
+  if (host.starts_with('[') && host.ends_with(']')) return {host.substr(1, colon - 2), port};
+  if (host.find(':') != std::string_view::npos) return {entry, ""};
+  return {host, port};
 }
 
 // `host` and `entry` are in lower case.
 bool matches_entry(std::string_view entry, std::string_view host, std::uint16_t port) {
   if (entry == "*") return true;
   const auto address = unmapped_address(host);
-  if (entry.find('/') != std::string_view::npos) return address && in_cidr(*address, entry);
-  if (const auto entry_address = unmapped_address(entry)) return entry_address == address;
-  const std::size_t colon = entry.rfind(':');
-  if (colon != std::string_view::npos && !entry.ends_with(']')) {
-    if (entry.substr(colon + 1) != fmt::to_string(port)) return false;
-    entry = entry.substr(0, colon);
+  if (entry.find('/') != std::string_view::npos) {
+    const Result<Prefix> prefix = Prefix::parse(entry);
+    return address && prefix && in_cidr(*address, *prefix);
   }
-  if (address) return unmapped_address(trim(entry, "[]")) == address;
-  if (entry.starts_with("*.")) entry.remove_prefix(1);
-  if (entry.empty() || !host.ends_with(entry)) return false;
-  return entry.front() == '.' || host == entry || host[host.size() - entry.size() - 1] == '.';
+  auto [name, entry_port] = split_optional_port(entry);
+  if (!entry_port.empty() && entry_port != fmt::to_string(port)) return false;
+  const auto entry_address = unmapped_address(name);
+  if (address || entry_address) return entry_address == address;
+  if (name.starts_with("*.")) name.remove_prefix(1);
+  if (name.empty() || !host.ends_with(name)) return false;
+  return name.front() == '.' || host == name || host[host.size() - name.size() - 1] == '.';
 }
 
 std::string_view proxy_variable(const char* name, const char* lower_case) {
@@ -67,27 +78,40 @@ std::string proxy_exceptions() {
   return list ? *list : "";
 }
 
+std::string ProxyLogin::authorization() const {
+  return "Basic " + base64_encode(user + ":" + password);
+}
+
 Result<ProxyServer> ProxyServer::parse(std::string_view text) {
+  constexpr std::uint16_t kSocksPort = 1080;
   const Error malformed{Code::bad_request, "expected a URL such as http://USER:PASSWORD@HOST:PORT"};
   text = trim(text);
+  std::string scheme = "http";
   if (const std::size_t end = text.find("://"); end != std::string_view::npos) {
-    if (!iequals(text.substr(0, end), "http")) {
-      return Error{Code::bad_request, "only http:// proxies are supported"};
-    }
+    scheme = lower(text.substr(0, end));
     text.remove_prefix(end + 3);
   }
   ProxyServer proxy;
+  if (scheme == "socks5" || scheme == "socks5h") {
+    proxy.protocol = ProxyProtocol::socks5;
+  } else if (scheme != "http" && scheme != "https") {
+    return bad_request("only http, https and socks5 proxies are supported");
+  }
   if (const std::size_t at = text.rfind('@'); at != std::string_view::npos) {
-    const std::string_view user = text.substr(0, at);
-    const Result<std::string> decoded = percent_decode(user);
-    if (!decoded) return malformed;
-    const bool has_password = user.find(':') != std::string_view::npos;
-    proxy.authorization = "Basic " + base64_encode(*decoded + (has_password ? "" : ":"));
+    std::string_view login = text.substr(0, at);
+    const Result<std::string> user = percent_decode(next_token(login, ':'));
+    const Result<std::string> password = percent_decode(login);
+    if (!user || !password) return malformed;
+    proxy.login = {*user, *password};
     text.remove_prefix(at + 1);
   }
-  Result<Url> url = Url::parse("http://" + std::string(text));
+  text = text.substr(0, text.find_first_of("/?#"));
+  Result<Url> url = Url::parse((scheme == "https" ? "https://" : "http://") + std::string(text));
   if (!url) return malformed;
   proxy.url = std::move(*url);
+  if (proxy.protocol == ProxyProtocol::socks5 && split_optional_port(text).second.empty()) {
+    proxy.url.port = kSocksPort;
+  }
   return proxy;
 }
 

@@ -1,5 +1,6 @@
 #include "client/response_reader.hpp"
 
+#include "skiff/lib/http/error_reasons.hpp"
 #include "skiff/lib/http/tls_routing.hpp"
 #include "stream_bytes.hpp"
 #include "write.hpp"
@@ -121,7 +122,8 @@ Result<void> ResponseReader::parse(IoResult read) {
   stream_->close();
   if (refused) return Error{Code::unauthorized, "the server requires a trusted client certificate"};
   const std::string& error_message = parser_->error_message();
-  return unavailable(error_message.empty() ? "the connection was lost" : error_message);
+  return Error{Code::unavailable, error_message.empty() ? "the connection was lost" : error_message,
+               nullptr, read.status == IoStatus::ok ? ErrorReason() : kConnectionClosed};
 }
 
 Task<Result<void>> ResponseReader::exchange(Outgoing out) {
