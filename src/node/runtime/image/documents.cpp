@@ -33,6 +33,20 @@ std::string go_architecture(std::string_view name) {
   return machine;  // ppc64le, s390x, riscv64 and loong64 have the same names
 }
 
+// A manifest may list other content among its layers, such as signatures.
+bool is_layer_type(std::string_view type) {
+  return type.empty() || type.starts_with("application/vnd.oci.image.layer.") ||
+         type.starts_with("application/vnd.docker.image.rootfs.");
+}
+
+// "v7", "7" and "v7.0" are 7. Without a variant, it is the usual one. Unknown ones are 0.
+int variant_level(const Descriptor& d) {
+  if (d.variant.empty()) return d.architecture == "arm" ? 7 : d.architecture == "arm64" ? 8 : 1;
+  std::string_view number = trim(d.variant, "vV");
+  if (number.ends_with(".0")) number.remove_suffix(2);
+  return parse_integer<std::uint8_t>(number).value_or(0);
+}
+
 Error corrupt_image(std::string reason) {
   return {Code::invalid, "corrupt image: " + std::move(reason)};
 }
@@ -71,8 +85,9 @@ static void json_fields(api::JsonFields& f, Descriptor& d) {
   });
   d.urls.resize(std::min(d.urls.size(), kMaxLayerUrls));
   if (d.architecture == "armel") d.variant = "v6";
+  if (d.architecture == "armhf") d.variant = "v7";
   d.architecture = go_architecture(d.architecture);
-  d.os = lower(d.os);
+  d.os = d.os.empty() && !d.architecture.empty() ? "linux" : lower(d.os);
 }
 
 static void json_fields(api::JsonFields& f, ManifestDocument& m) {
@@ -80,6 +95,7 @@ static void json_fields(api::JsonFields& f, ManifestDocument& m) {
   if (m.index) return f("manifests", m.manifests);
   f.required("config", m.config);
   f("layers", m.layers);
+  std::erase_if(m.layers, [](const Descriptor& d) { return !is_layer_type(d.media_type); });
 }
 
 static void json_fields(api::JsonFields& f, DockerArchiveEntry& entry) {
@@ -140,28 +156,24 @@ Result<ManifestDocument> parse_manifest(std::string_view json) {
 
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture) {
-  // Like containerd, fall back to the 32-bit architecture that a 64-bit CPU also runs.
-  const std::string_view fallback = architecture == "amd64"   ? "386"
-                                    : architecture == "arm64" ? "arm"
-                                                              : architecture;
-  // Lower is better. Of 32-bit ARM variants, that is the newest.
-  const auto rank = [&](const Descriptor& d) {
-    const int baseline = d.architecture == "arm" ? 7 : d.architecture == "arm64" ? 8 : 1;
-    const int level = d.variant.empty()
-                          ? baseline
-                          : parse_integer<std::uint8_t>(trim(d.variant, "vV")).value_or(99);
-    return std::pair(d.architecture != architecture, d.architecture == "arm" ? -level : level);
-  };
-  const int newest_arm = architecture == "arm" ? 7 : 8;
-  const Descriptor* best = nullptr;
-  for (const auto& d : manifests) {
-    // Attestations and the like are listed as platform unknown/unknown.
-    if (manifests.size() == 1 && d.os.empty() && d.architecture.empty()) return &d;
-    if (d.os != "linux" || (d.architecture != architecture && d.architecture != fallback)) continue;
-    if (rank(d).second < -newest_arm) continue;
-    if (best == nullptr || rank(d) < rank(*best)) best = &d;
+  // In order of preference. A 64-bit CPU also runs the 32-bit architecture.
+  std::vector<std::pair<std::string_view, int>> platforms;
+  if (architecture != "arm") platforms.emplace_back(architecture, architecture == "arm64" ? 8 : 1);
+  if (architecture == "amd64") platforms.emplace_back("386", 1);
+  if (architecture.starts_with("arm")) {
+    for (int level = architecture == "arm" ? 7 : 8; level >= 5; --level) {
+      platforms.emplace_back("arm", level);
+    }
   }
-  return best;
+  for (const auto& [name, level] : platforms) {
+    for (const Descriptor& d : manifests) {
+      if (d.os == "linux" && d.architecture == name && variant_level(d) == level) return &d;
+    }
+  }
+  // Attestations and the like are listed as platform unknown/unknown.
+  const auto unspecified = std::ranges::find_if(
+      manifests, [](const Descriptor& d) { return d.os.empty() && d.architecture.empty(); });
+  return unspecified == manifests.end() ? nullptr : &*unspecified;
 }
 
 Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view json) {

@@ -37,8 +37,9 @@ struct ManifestDocument {
 };
 Result<ManifestDocument> parse_manifest(std::string_view json);
 
-// Returns the linux entry for this architecture or its 32-bit predecessor, or null. Prefers the
-// 64-bit variant with the lowest CPU requirements, since not every machine supports amd64 v3.
+// Chooses as containerd does: the linux entry for this architecture, else for its 32-bit
+// predecessor, else the first without a platform, or null. Variants that not every CPU runs, such
+// as amd64 v3, do not count.
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture);
 

@@ -15,9 +15,11 @@ constexpr std::size_t kMaxName = 255, kMaxTag = 128;
 constinit const LazyRE2 kRepositoryPattern = {R"([a-z0-9]+(?:(?:[./]|__?|-+)[a-z0-9]+)*)",
                                               RE2::Latin1};
 constinit const LazyRE2 kHostPattern = {
-    R"((?:\[[^\]]{2,}\]|[[:alnum:]]+(?:(?:\.|-+)[[:alnum:]]+)*)(?::[0-9]+)?)", RE2::Latin1};
+    R"((?:\[[[:xdigit:]:]+\]|[[:alnum:]]+(?:(?:\.|-+)[[:alnum:]]+)*)(?::[0-9]+)?)", RE2::Latin1};
 constinit const LazyRE2 kTagPattern = {R"(\w[\w.-]*)", RE2::Latin1};
-constinit const LazyRE2 kDigestPattern = {"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}", RE2::Latin1};
+constinit const LazyRE2 kDigestPattern = {
+    "sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}", RE2::Latin1};
+constinit const LazyRE2 kImageIdPattern = {"[0-9a-f]{64}", RE2::Latin1};
 
 bool is_upper(char c) { return c >= 'A' && c <= 'Z'; }
 
@@ -33,6 +35,9 @@ Error reference_error(std::string_view text, std::string_view reason) {
 }  // namespace
 
 Result<ImageReference> ImageReference::parse(std::string_view text) {
+  if (RE2::FullMatch(std::string(text), *kImageIdPattern)) {
+    return reference_error(text, "an image ID needs the prefix sha256:");
+  }
   ImageReference ref;
   std::string_view rest = text;
   if (const auto at = rest.find('@'); at != std::string_view::npos) {
@@ -69,7 +74,7 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
     }
     return reference_error(text, "invalid reference format");
   }
-  if (ref.name().size() > kMaxName) {
+  if (normalize_reference(ref, "docker.io").repository.size() > kMaxName) {
     return reference_error(
         text, fmt::format("repository name must not be more than {} characters", kMaxName));
   }

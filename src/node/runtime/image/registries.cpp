@@ -2,6 +2,7 @@
 // certificates.
 #include <re2/re2.h>
 
+#include "image/registry.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/node/runtime/images.hpp"
 
@@ -19,7 +20,11 @@ std::string re2_replacement(std::string replacement) {
 }
 
 Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
-  if (!url.empty() && url.find("://") == std::string::npos) url = "https://" + url;
+  if (!url.empty() && url.find("://") == std::string::npos) {
+    const auto parsed = http::Url::parse("https://" + url);
+    const bool plain = parsed && parsed->port != 443 && is_loopback_registry(parsed->authority());
+    url = (plain ? "http://" : "https://") + url;
+  }
   if (!url.starts_with("http://") && !url.starts_with("https://")) {
     return registries_error("endpoint \"" + url + "\": expected http://HOST or https://HOST");
   }

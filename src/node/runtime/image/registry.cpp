@@ -1,9 +1,10 @@
 #include "image/registry.hpp"
 
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <set>
 
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
@@ -17,11 +18,13 @@ namespace skiff::runtime {
 namespace {
 
 constexpr int kMaxRedirects = 10;
+constexpr int kMaxAttempts = 5;  // of a request; without a pause, as in containerd
 constexpr Duration kResponseTimeout = 60s;
 constexpr std::string_view kManifestTypes =
-    "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
+    "application/vnd.docker.distribution.manifest.v2+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json, "
-    "application/vnd.docker.distribution.manifest.v2+json";
+    "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, */*";
+constexpr std::string_view kBlobTypes = "*/*";
 
 std::string basic_authorization(const RegistryAuth& auth) {
   return "Basic " + base64_encode(auth.username + ":" + auth.password);
@@ -68,6 +71,8 @@ Result<std::string> redirect_target(const std::string& url, const http::Headers&
 
 // Follows redirects. Credentials stay with the origin that the registry named.
 Task<Result<http::ClientResponse>> request_token(http::Client* http, http::ClientRequest request) {
+  request.timeout = kResponseTimeout;
+  request.max_body = 1U << 20U;
   http::allow_proxy(request);
   for (int hops = 0;; ++hops) {
     auto response = co_await http->request(request);
@@ -81,7 +86,56 @@ Task<Result<http::ClientResponse>> request_token(http::Client* http, http::Clien
   }
 }
 
+using TokenScopes = std::set<std::string>;
+
+// The GET of the registry token protocol.
+http::ClientRequest basic_token_request(const Challenge& challenge, const TokenScopes& scopes,
+                                        const std::optional<RegistryAuth>& auth) {
+  http::Query query;
+  for (const std::string& scope : scopes) query.add("scope", scope);
+  const std::string service(challenge.get("service"));
+  if (!service.empty()) query.add("service", service);
+  http::ClientRequest request;
+  request.url = challenge.get("realm");
+  request.url += (request.url.find('?') == std::string::npos ? '?' : '&') + query.to_string();
+  if (auth) request.headers.add("Authorization", basic_authorization(*auth));
+  return request;
+}
+
+// The POST of OAuth 2 (RFC 6749 sections 4.3 and 6).
+http::ClientRequest oauth_token_request(const Challenge& challenge, const TokenScopes& scopes,
+                                        const RegistryAuth& auth) {
+  http::Query form;
+  form.add("client_id", "skiff");
+  form.add("scope", fmt::to_string(fmt::join(scopes, " ")));
+  form.add("service", std::string(challenge.get("service")));
+  if (auth.identity_token.empty()) {
+    form.add("grant_type", "password");
+    form.add("username", auth.username);
+    form.add("password", auth.password);
+  } else {
+    form.add("grant_type", "refresh_token");
+    form.add("refresh_token", auth.identity_token);
+  }
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = challenge.get("realm");
+  request.headers.add("Content-Type", "application/x-www-form-urlencoded; charset=utf-8");
+  request.body = form.to_string();
+  return request;
+}
+
+// How token services that know only the GET answer the POST.
+bool refuses_oauth(int status) {
+  return status == 400 || status == 401 || status == 404 || status == 405 || status == 501 ||
+         is_redirect(status);
+}
+
 }  // namespace
+
+std::string registry_host(const std::string& registry) {
+  return registry == "docker.io" ? "registry-1.docker.io" : registry;
+}
 
 std::string_view Challenge::get(std::string_view name) const {
   for (const auto& [key, value] : parameters) {
@@ -164,14 +218,35 @@ Repository::Repository(http::Client& http, ImageReference ref, std::vector<Regis
       settings_(std::move(settings)),
       document_bytes_(document_bytes) {}
 
+const RegistryAuth* Repository::used_auth() const {
+  if (authorization_.empty() || auths_.empty()) return nullptr;
+  return &auths_[std::min(auth_index_, auths_.size() - 1)];
+}
+
 ImageAccess Repository::access() const {
-  if (authorization_.empty() || auths_.empty()) return {};
-  const RegistryAuth& used = auths_[std::min(auth_index_, auths_.size() - 1)];
-  return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
+  const RegistryAuth* used = used_auth();
+  if (used == nullptr || used->owner.empty()) return {};
+  return ImageAccess::only(used->identities());
 }
 
 bool Repository::is_anonymous() const {
-  return (authorization_.empty() || auths_.empty()) && settings_.cert_file.empty();
+  return used_auth() == nullptr && settings_.cert_file.empty();
+}
+
+std::string Repository::credential_hash() const {
+  const RegistryAuth used = used_auth() != nullptr ? *used_auth() : RegistryAuth();
+  return sha256_hex(sha256_hex(used.username) + sha256_hex(used.password) +
+                    sha256_hex(used.identity_token) + settings_.cert_file);
+}
+
+std::string Repository::source() const {
+  return settings_.mirrored.empty() ? ref_.name() : ref_.name() + " for " + settings_.mirrored;
+}
+
+bool Repository::assume_next_credential() {
+  auth_index_ = assumed_++;
+  authorization_ = auth_index_ < auths_.size() ? basic_authorization(auths_[auth_index_]) : "";
+  return auth_index_ <= auths_.size();
 }
 
 Task<Result<Repository::Response>> Repository::send(http::Method method, std::string url,
@@ -182,7 +257,12 @@ Task<Result<Repository::Response>> Repository::send(http::Method method, std::st
   request.headers = std::move(headers);
   request.timeout = kResponseTimeout;
   http::allow_proxy(request);
-  auto stream = co_await http_.stream(std::move(request));
+  auto stream = co_await http_.stream(request);
+  // After a mirror's failure, the next endpoint is tried instead.
+  for (int attempt = 1; attempt < kMaxAttempts && settings_.mirrored.empty(); ++attempt) {
+    if (stream || stream.error().reason != http::kConnectionClosed) break;
+    stream = co_await http_.stream(request);
+  }
   if (!stream) {
     co_return request_error(stream.error(), method == http::Method::head ? "Head" : "Get", url);
   }
@@ -190,23 +270,33 @@ Task<Result<Repository::Response>> Repository::send(http::Method method, std::st
   co_return std::move(response);
 }
 
-// Loopback registries may use plain HTTP. Others need an endpoint that says so.
+// Loopback registries may use plain HTTP. Others need an endpoint that says so. As in containerd,
+// such an endpoint may still turn out to use TLS if it has settings for that.
 Task<Result<void>> Repository::choose_scheme() {
-  if (!settings_.endpoint.empty()) {
-    base_ = settings_.endpoint;
-    co_return Result<void>{};
+  constexpr std::string_view kPlain = "http://";
+  std::string base = settings_.endpoint;
+  bool may_use_tls =
+      settings_.skip_tls_verify || !settings_.ca_file.empty() || !settings_.cert_file.empty();
+  if (base.empty()) {
+    may_use_tls = true;
+    base = (is_loopback_registry(ref_.registry) ? "http://" : "https://") +
+           registry_host(ref_.registry);
   }
-  // Docker Hub's registry host differs from the host in image names.
-  const std::string host = ref_.registry == "docker.io" ? "registry-1.docker.io" : ref_.registry;
-  const std::string secure = "https://" + host, plain = "http://" + host;
-  if (!is_loopback_registry(ref_.registry)) {
-    base_ = secure;
-    co_return Result<void>{};
+  if (base.starts_with(kPlain) && may_use_tls) {
+    SKIFF_CO_TRY(const http::Url url, http::Url::parse(base));
+    http::Headers none;
+    const auto response =
+        co_await send(http::Method::get, "http://" + url.authority() + "/v2/", std::move(none));
+    // A TLS server answers a plain request with 400, if at all. Without a port, it has another.
+    const ErrorReason reason = response ? ErrorReason() : response.error().reason;
+    const bool is_tls = response ? response->stream->status() == 400
+                                 : reason == http::kConnectionClosed ||
+                                       (reason == ErrorReason::from_errno(ECONNREFUSED) &&
+                                        url.port == 80 && settings_.endpoint.empty());
+    if (!response && !is_tls) co_return response.error();
+    if (is_tls) base.replace(0, kPlain.size(), "https://");
   }
-  http::Headers none;
-  SKIFF_CO_TRY(auto response, co_await send(http::Method::get, plain + "/v2/", std::move(none)));
-  // A TLS server answers a plain request with 400, if at all.
-  base_ = response.stream->status() == 400 ? secure : plain;
+  base_ = std::move(base);
   co_return Result<void>{};
 }
 
@@ -220,22 +310,24 @@ Task<Result<Repository::Response>> Repository::request(http::Method method, std:
   std::string url = fmt::format("{}{}/{}/{}", base_, is_root ? "" : "/v2", ref_.repository, path);
   // A mirror of several registries tells them apart by this parameter, as with containerd.
   if (!settings_.mirrored.empty()) url += "?ns=" + http::percent_encode(settings_.mirrored);
-  for (;;) {
+  for (bool renewed = false;;) {
     http::Headers headers;
-    if (!accept.empty()) headers.add("Accept", accept);
+    headers.add("Accept", accept);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-    const bool had_authorization = !authorization_.empty();
+    const std::string sent = authorization_;
+    const std::size_t sent_index = auth_index_;
+    const bool was_accepted = !sent.empty() && sent == accepted_;
     SKIFF_CO_TRY(auto response, co_await follow(method, url, std::move(headers)));
     // A challenge names where credentials are sent, so only the registry's own is answered here.
     if (response.stream->status() != 401 || !http::same_origin(response.url, base_)) {
-      accepted_ = accepted_ || had_authorization;
+      if (sent == authorization_) accepted_ = sent;
       co_return std::move(response);
     }
     // A repeated challenge means that the credentials were rejected, so try the next ones. If they
-    // were accepted before, the token has only expired.
-    const bool expired = std::exchange(accepted_, false);
-    if (had_authorization && !expired) ++auth_index_;
-    const bool more = !had_authorization || expired || auth_index_ < auths_.size();
+    // were accepted before, the token has only expired, which concurrent requests all find out.
+    const bool expired = was_accepted && !std::exchange(renewed, true);
+    if (!sent.empty() && !expired) auth_index_ = std::max(auth_index_, sent_index + 1);
+    const bool more = sent.empty() || expired || auth_index_ < auths_.size();
     const auto challenge = best_challenge(response.stream->headers());
     if (!more || !challenge) {
       co_return co_await response_error(std::move(response), path);
@@ -305,42 +397,36 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     co_return Error{Code::unauthorized,
                     "failed to authorize: refusing to send credentials over plain HTTP"};
   }
-  http::Query query;
-  const std::string service(challenge.get("service"));
-  std::string scope(challenge.get("scope"));
-  if (scope.empty()) scope = fmt::format("repository:{}:pull", ref_.repository);
-  http::ClientRequest request;
-  request.timeout = kResponseTimeout;
-  request.max_body = 1U << 20U;
-  if (!service.empty()) query.add("service", service);
-  if (auth && !auth->identity_token.empty()) {
-    query.add("scope", scope);
-    query.add("grant_type", "refresh_token");
-    query.add("client_id", "skiff");
-    query.add("refresh_token", auth->identity_token);
-    request.method = http::Method::post;
-    request.url = realm;
-    request.headers.add("Content-Type", "application/x-www-form-urlencoded");
-    request.body = query.to_string();
-  } else {
-    for (std::string& one : split_nonempty<std::string>(scope, " ")) query.add("scope", one);
-    const char separator = realm.find('?') == std::string::npos ? '?' : '&';
-    request.url = realm + separator + query.to_string();
-    if (auth) request.headers.add("Authorization", basic_authorization(*auth));
+  TokenScopes scopes;
+  for (const std::string_view scope : split_nonempty(challenge.get("scope"), " ")) {
+    scopes.emplace(scope);
   }
+  if (!ref_.repository.empty()) scopes.insert(fmt::format("repository:{}:pull", ref_.repository));
+  const bool has_secret = auth && !(auth->password.empty() && auth->identity_token.empty());
+  if (!has_secret) auth.reset();
+  bool is_post = has_secret;
+  http::ClientRequest request = basic_token_request(challenge, scopes, auth);
+  if (is_post) request = oauth_token_request(challenge, scopes, *auth);
   auto response = co_await request_token(&http_, std::move(request));
-  if (!response)
-    co_return annotate(request_error(response.error(), "Get", realm), "failed to authorize");
-  if (response->status != 200) {
+  if (is_post && response && refuses_oauth(response->status) && !auth->password.empty()) {
+    is_post = false;
+    response = co_await request_token(&http_, basic_token_request(challenge, scopes, auth));
+  }
+  if (!response) {
+    co_return annotate(request_error(response.error(), is_post ? "Post" : "Get", realm),
+                       "failed to authorize");
+  }
+  if (response->status / 100 != 2) {
     co_return Error{
         response->status == 401 || response->status == 403 ? Code::unauthorized : Code::unavailable,
-        fmt::format("failed to authorize: failed to fetch oauth token: unexpected status from GET "
+        fmt::format("failed to authorize: failed to fetch {} token: unexpected status from {} "
                     "request to {}: {} {}",
-                    realm, response->status, http::reason_of(response->status))};
+                    auth ? "oauth" : "anonymous", is_post ? "POST" : "GET", realm, response->status,
+                    http::reason_of(response->status))};
   }
   const auto doc = api::parse_json(response->body);
-  std::string token = doc ? (*doc)["token"].as_string() : "";
-  if (doc && token.empty()) token = (*doc)["access_token"].as_string();
+  std::string token = doc ? (*doc)["access_token"].as_string() : "";
+  if (doc && token.empty()) token = (*doc)["token"].as_string();
   if (token.empty()) {
     co_return Error{Code::unavailable, "failed to authorize: the token server sent no token"};
   }
@@ -370,7 +456,6 @@ Task<Error> Repository::response_error(Response response, std::string what) {
 Task<Result<Repository::Response>> Repository::request_document(http::Method method,
                                                                 std::string path,
                                                                 std::string accept) {
-  constexpr int kMaxAttempts = 5;  // without a pause, as in containerd
   for (int attempt = 1, previous = 0;; ++attempt) {
     SKIFF_CO_TRY(auto response, co_await request(method, path, accept, 0));
     const int status = response.stream->status();
@@ -427,7 +512,8 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
 }
 
 Task<Result<std::string>> Repository::document(std::string digest) {
-  SKIFF_CO_TRY(auto response, co_await request_document(http::Method::get, "blobs/" + digest, ""));
+  SKIFF_CO_TRY(auto response, co_await request_document(http::Method::get, "blobs/" + digest,
+                                                        std::string(kBlobTypes)));
   if (response.stream->status() != 200) {
     co_return co_await response_error(std::move(response), "blobs " + digest);
   }
@@ -442,7 +528,8 @@ Task<Result<std::string>> Repository::document(std::string digest) {
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string digest,
                                                                      std::uint64_t offset) {
-  SKIFF_CO_TRY(auto response, co_await request(http::Method::get, "blobs/" + digest, "", offset));
+  SKIFF_CO_TRY(auto response, co_await request(http::Method::get, "blobs/" + digest,
+                                               std::string(kBlobTypes), offset));
   const int status = response.stream->status();
   // 416: the download may already be complete, which the digest check verifies.
   if (status != 200 && status != 206 && status != 416) {

@@ -22,6 +22,9 @@ struct Challenge {
 };
 std::optional<Challenge> parse_challenge(std::string_view header);
 
+// The host that serves a registry. Docker Hub's differs from the one in image names. Pure.
+std::string registry_host(const std::string& registry);
+
 // Whether a registry host ("localhost:5000") is this machine: plain HTTP is tried there. Pure.
 bool is_loopback_registry(std::string_view registry);
 
@@ -61,7 +64,13 @@ class Repository {
   ImageAccess access() const;
   // Whether the requests so far used no credential at all, not even the node's.
   bool is_anonymous() const;
-  std::string source() const { return ref_.name(); }  // for a mirror, the name there
+  // Tells credentials apart: those of the requests so far, and the client certificate.
+  std::string credential_hash() const;
+  // The repository's name; for a mirror, the name there and the registry that it stands for.
+  std::string source() const;
+  // Instead of any request: makes the functions above answer as if the next of the credentials had
+  // been accepted, and after the last, as if none had been needed. Then returns false.
+  bool assume_next_credential();
 
  private:
   struct Response {
@@ -83,6 +92,7 @@ class Repository {
   Task<Result<void>> choose_scheme();
   Task<Result<void>> authorize(Challenge challenge);
   Task<Result<std::string>> fetch_token(Challenge challenge, std::optional<RegistryAuth> auth);
+  const RegistryAuth* used_auth() const;  // null if the requests so far used none
   Task<Error> response_error(Response response, std::string what);
 
   http::Client& http_;
@@ -93,7 +103,8 @@ class Repository {
   std::size_t document_bytes_;
   std::string base_;           // "https://host"; "" until chosen
   std::string authorization_;  // header value; "" while none is known
-  bool accepted_ = false;      // the registry accepted it at least once
+  std::string accepted_;       // the last one that the registry accepted
+  std::size_t assumed_ = 0;    // calls of assume_next_credential()
 };
 
 }  // namespace skiff::runtime

@@ -43,10 +43,26 @@ TEST_CASE("image references") {
 }
 
 TEST_CASE("invalid image references") {
-  for (const std::string text :
-       {"", ":tag", "Busybox", "busybox:", "busybox:-x", "a//b", "a/", "/a", "a___b", "a..b", "-a",
-        "a@sha256:123", "a@md5:00", "host.test:port/x", "a b", "a:tag:tag", "http://host.test/x",
-        "x@", "_x"}) {
+  for (const std::string text : {"",
+                                 ":tag",
+                                 "Busybox",
+                                 "busybox:",
+                                 "busybox:-x",
+                                 "a//b",
+                                 "a/",
+                                 "/a",
+                                 "a___b",
+                                 "a..b",
+                                 "-a",
+                                 "a@sha256:123",
+                                 "a@md5:00",
+                                 "host.test:port/x",
+                                 "a b",
+                                 "a:tag:tag",
+                                 "http://host.test/x",
+                                 "x@",
+                                 "_x",
+                                 "[fe80::1%eth0]:5000/x"}) {
     CAPTURE(text);
     const auto ref = ImageReference::parse(text);
     REQUIRE_FALSE(ref.has_value());
@@ -57,6 +73,9 @@ TEST_CASE("invalid image references") {
         std::string::npos);
   CHECK_FALSE(ImageReference::parse("a:" + std::string(129, 't')).has_value());
   CHECK_FALSE(ImageReference::parse(std::string(256, 'a')).has_value());
+  CHECK(ImageReference::parse("host.test/" + std::string(255, 'a')).has_value());
+  CHECK_FALSE(ImageReference::parse(kHex).has_value());
+  CHECK(ImageReference::parse("a@sha384:" + std::string(96, 'a')).has_value());
 }
 
 TEST_CASE("short names find imported images") {
@@ -266,7 +285,12 @@ TEST_CASE("platform selection for multi-platform images") {
       platform("new", "arm64", "v9"), platform("usual", "arm64", "v8"), platform("z", "s390x", "")};
   CHECK(choose_platform(all, "amd64")->digest == "plain");
   CHECK(choose_platform(all, "arm64")->digest == "usual");
-  CHECK(choose_platform({all[0]}, "amd64")->digest == "v3");  // there is no lower variant
+  CHECK(choose_platform({all[0]}, "amd64") == nullptr);
+  CHECK(choose_platform({all[0], platform("old", "386", "")}, "amd64")->digest == "old");
+  CHECK(choose_platform({all[3], platform("8.0", "arm64", "v8.0")}, "arm64")->digest == "8.0");
+  const Descriptor anywhere{.digest = "anywhere"};
+  CHECK(choose_platform({anywhere, all[1]}, "amd64")->digest == "plain");
+  CHECK(choose_platform({all[2], anywhere}, "amd64")->digest == "anywhere");
   CHECK(choose_platform(all, "riscv64") == nullptr);
   for (const char* newest : {"v7", ""}) {
     const std::vector<Descriptor> arm{platform("5", "arm", "v5"), platform("7", "arm", newest),
