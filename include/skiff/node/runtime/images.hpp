@@ -7,12 +7,18 @@
 //   index.json.copy replaces a damaged index.json
 //   checksums/ID    the size and checksums of a layer, by which damage is detected
 //   blobs/sha256/   unmodified manifests and configurations (not layers)
-//   layers/DIFFID/  unpacked layers, usable as overlayfs lowerdirs
+//   layers/ID/      unpacked layers, usable as overlayfs lowerdirs. ID is a diff ID, or that of a
+//                   layer which the store generates for what depends on the layers below
 //   ingest/         downloads in progress (resumed by digest) and layers being unpacked
 //   packed/         DIFFID.DIGEST: compressed layers as pulled, served to peer nodes; kept for a
 //                   week, and only while half of the disk is free
+//   builtin/HASH/   the only layer of a built-in image
+//   local-node.json on a node of a local cluster; see local_node_settings.hpp
 //
-// Use only on the node's strand; hashing, unpacking and file I/O run in env.blocking.
+// If that file names a cache (image_cache.hpp), the layers, their checksums and those that are
+// being unpacked are there instead, and packed/ stays empty.
+//
+// Use only on the node's strand; hashing, unpacking and file I/O run on other threads.
 //
 // pull() errors use upstream's wording for ErrImagePull: "not found", "unauthorized"/"pull access
 // denied", "connection refused", "no such host". Codes: not_found, unauthorized, unavailable,
@@ -101,6 +107,7 @@ struct Image {
   std::vector<std::string> layers;  // directories, lowest first
   bool pinned = false;              // built in: cannot be removed
   bool replaced = false;            // its last tag has moved to another image
+  bool wrong_owners = false;        // pulling it again may give its files their real owners
   ImageAccess access;
 };
 
@@ -262,6 +269,10 @@ class ImageStore final : public ImageService {
   // a layer in a manifest does not prove access to it. Extends the image's access.
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
                            LayerCheck check = LayerCheck::metadata) override;
+  // Like pull(), but asks no registry: takes from the cache of a local cluster the image that had
+  // this name at its last pull by any cluster. That pull must have needed no credential, or one
+  // that this call would use. Fails with not_found.
+  Task<Result<Image>> pull_offline(std::string ref, Keyring keyring);
   std::vector<PullProgress> pulls() const;
 
   void set_peers(PeerLayerFetcher peers);

@@ -112,6 +112,44 @@ Task<void> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
   }
 }
 
+// By digest, since the tag may have moved. The image ran before, so a failure does not stop the
+// pod.
+Task<runtime::Image> ImagePuller::repair_owners(PodPtr pod, PullRequest request,
+                                                runtime::Image image) {
+  if (unrepaired_.contains(image.id)) co_return image;
+  const std::string name = image.digests.front();
+  Result<runtime::Keyring> keys = co_await keyring(pod, name);
+  const Result<runtime::Image> repaired =
+      co_await images_.pull(name, keys ? std::move(*keys) : runtime::Keyring());
+  if (repaired && repaired->id == image.id) image = *repaired;
+  if (image.wrong_owners) unrepaired_.insert(image.id);
+  if (!repaired) {
+    events_.event(*pod, "Warning", "FailedToRepairImage",
+                  fmt::format("The files of image \"{}\" may have wrong owners: {}", request.image,
+                              repaired.error().message),
+                  request.field_path);
+  }
+  co_return image;
+}
+
+// A pod that does not ask for the current image gets the one that the user's clusters last pulled.
+Task<Result<runtime::Image>> ImagePuller::pull_or_take_cached(PodPtr pod, PullRequest request,
+                                                              runtime::Keyring keys) {
+  using enum wellknown::PullFailure;
+  Result<runtime::Image> image = co_await images_.pull(request.image, keys);
+  if (image || request.policy == corev1::PullPolicy::kAlways || images_.store() == nullptr)
+    co_return image;
+  const wellknown::PullFailure cause = cause_of_failed_pull(image.error(), false);
+  if (cause != registry_unavailable && cause != rate_limited) co_return image;
+  Result<runtime::Image> cached = co_await images_.store()->pull_offline(request.image, keys);
+  if (!cached) co_return image;
+  events_.event(*pod, "Warning", "UsingCachedImage",
+                fmt::format("Using image \"{}\" as it was last pulled: {}", request.image,
+                            image.error().message),
+                request.field_path);
+  co_return cached;
+}
+
 Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   PullOutcome out;
   if (const auto name = runtime::ImageReference::parse(request.image); !name) {
@@ -125,6 +163,9 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   if (options_.wait_for_images) co_await options_.wait_for_images();
   co_await load_from_host(pod, request);
   std::optional<runtime::Image> local = co_await usable_image(pod, request);
+  if (local && local->wrong_owners && request.policy != corev1::PullPolicy::kNever) {
+    local = co_await repair_owners(pod, request, std::move(*local));
+  }
   if (local) {
     // Only for the Event about missing Secrets, which would fail the pod on another node.
     if (!pod->spec().image_pull_secrets().empty()) {
@@ -170,7 +211,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   Result<runtime::Image> image = Error{Code::internal, ""};
   const bool anonymous = keys && keys->identities().empty();
   if (keys) {
-    image = co_await images_.pull(request.image, std::move(*keys));
+    image = co_await pull_or_take_cached(pod, request, std::move(*keys));
   } else {
     image = keys.error();
   }

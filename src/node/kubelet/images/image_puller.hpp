@@ -70,6 +70,10 @@ class ImagePuller {
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
   Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
   Task<void> load_from_host(PodPtr pod, PullRequest request);
+  // Returns the image, with its files' real owners if a pull can provide them.
+  Task<runtime::Image> repair_owners(PodPtr pod, PullRequest request, runtime::Image image);
+  Task<Result<runtime::Image>> pull_or_take_cached(PodPtr pod, PullRequest request,
+                                                   runtime::Keyring keys);
   Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
   Task<Result<runtime::Keyring>> pull_secrets(PodPtr pod);
   Task<Result<runtime::Keyring>> keyring(PodPtr pod, std::string image);
@@ -87,6 +91,7 @@ class ImagePuller {
   // can then restart while the API server, which has its Secrets, is unreachable.
   std::map<std::string, std::set<std::string>> verified_;
   std::set<std::string> public_images_;  // IDs that were verified without a pod's credentials
+  std::set<std::string> unrepaired_;     // IDs for which repair_owners() has failed
 };
 
 }  // namespace skiff::kubelet

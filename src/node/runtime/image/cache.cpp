@@ -65,10 +65,19 @@ Result<UniqueFd> lock_cache_directory(const std::string& path, int operation) {
 }  // namespace
 
 Result<UniqueFd> ImageCache::hold() const {
-  for (;;) {
+  // A prune takes moments, unless its process is suspended.
+  constexpr int kPollMicroseconds = 10'000, kMaxPolls = 6'000;
+  for (int polls = 0;; ++polls) {
     SKIFF_CHECK(files::make_private_directory(root_));
-    Result<UniqueFd> lock = lock_cache_directory(root_, LOCK_SH);
-    if (!lock && lock.error().code == Code::not_found) continue;
+    Result<UniqueFd> lock = lock_cache_directory(root_, LOCK_SH | LOCK_NB);
+    if (!lock && (lock.error().code == Code::not_found || lock.error().code == Code::conflict)) {
+      if (polls == kMaxPolls) {
+        return Error{Code::conflict, "failed to use the image cache " + root_ +
+                                         ": a prune has locked it for a minute; end that process"};
+      }
+      ::usleep(kPollMicroseconds);
+      continue;
+    }
     if (!lock) return lock;
     for (const char* name : {"/layers", "/checksums", "/ingest", "/notes", "/claims", "/trash"}) {
       SKIFF_CHECK(files::make_private_directory(root_ + name));

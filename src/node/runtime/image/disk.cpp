@@ -18,6 +18,7 @@
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/random.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
@@ -80,15 +81,23 @@ bool is_digest_name(const std::string& name) {
   return !sha256_digest_hex("sha256:" + name).empty();
 }
 
-// Whether a process that can set owners has unpacked the layer, and this one cannot. It would see
-// other owners, and must not replace the layer with a worse one.
-bool has_unknown_owners(const std::string& layer) {
-  if (can_set_owners()) return false;
+bool has_other_owners(const std::string& layer) {
   bool found = false;
   for_each_entry(layer, [&, user = ::geteuid(), group = ::getegid()](auto&, const struct stat& st) {
     found = found || st.st_uid != user || st.st_gid != group;
   });
   return found;
+}
+
+// Whether a process that can set owners has unpacked the layer, and this one cannot. It would see
+// other owners, and must not replace the layer with a worse one.
+bool has_unknown_owners(const std::string& layer) {
+  return !can_set_owners() && has_other_owners(layer);
+}
+
+// Each line has two IDs and the length of a range (user_namespaces(7)).
+std::vector<std::string> own_uid_map() {
+  return split_nonempty<std::string>(files::read_or_empty("/proc/self/uid_map"), " \n");
 }
 
 bool needs_owners(const std::string& layer) {
@@ -106,8 +115,7 @@ Result<void> sync_file_system(const std::string& path) {
 bool may_be_mounted(std::string_view name) { return name.starts_with(replaced_prefix()); }
 
 bool can_set_owners() {
-  // Each line has two IDs and the length of a range (user_namespaces(7)).
-  const auto map = split_nonempty<std::string>(files::read_or_empty("/proc/self/uid_map"), " \n");
+  const auto map = own_uid_map();
   return ::geteuid() == 0 && !(map.size() == 3 && map[2] == "1");
 }
 
@@ -152,7 +160,32 @@ Result<ImageIndex> ImageDisk::open() const {
               {{"image", tags.empty() ? image.first : *tags.begin()}});
     return true;
   });
+  if (!index.records_owners) flag_lost_owners(index);
   return index;
+}
+
+// Nearly every image with a user other than root has a file of that user. If none is left, only
+// the registry can tell whether there was one.
+void ImageDisk::flag_lost_owners(ImageIndex& index) const {
+  index.records_owners = true;
+  const auto map = own_uid_map();
+  const bool is_rootless = map.size() >= 3 && map[2] != "4294967295";
+  if (!is_rootless || cache_) return;
+  const auto has_owners = [this](const auto& id) { return has_other_owners(layer_path(id)); };
+  for (const auto& [id, image] : index.images) {
+    if (std::ranges::any_of(image.layers, has_owners)) continue;
+    for (const std::string& layer : image.layers) {
+      const UniqueFd root(::open(layer_path(layer).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+      set_layer_flag(root.get(), kLostOwnersFlag);
+    }
+  }
+  for (auto& [id, image] : index.images) {
+    image.lost_owners =
+        std::ranges::any_of(image.layers, std::bind_front(&ImageDisk::has_lost_owners, this));
+  }
+  if (const auto written = write_index(index.encode()); !written) {
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
+  }
 }
 
 Result<ImageIndex> ImageDisk::read_index() const {
@@ -291,8 +324,7 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
     if (::rename(from.c_str(), to.c_str()) == 0 || errno == EEXIST || errno == ENOTEMPTY) return {};
     return errno_error(errno, "failed to store " + to);
   };
-  struct stat old {};
-  const bool exists = ::stat(target.c_str(), &old) == 0;
+  const bool exists = ::access(target.c_str(), F_OK) == 0;
   if (exists && cache_ && has_unknown_owners(target)) return {};
   const bool is_same =
       exists && !needs_owners(target) && layer_checksum(target, LayerCheck::content) == content;
@@ -306,8 +338,14 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
     log::warn("runtime", "replacing a damaged image layer; restart the containers that use it",
               {{"layer", layer.diff_id}});
     const std::string replaced = fmt::format("{}/ingest/{}{}-{}", layer_root(), replaced_prefix(),
-                                             layer.diff_id, old.st_ino);
-    // Another process may have been faster.
+                                             layer.diff_id, SystemRandom().uuid());
+    // Other processes must find a layer at every moment.
+    SKIFF_CHECK(move(staging, replaced));
+    if (::renameat2(AT_FDCWD, replaced.c_str(), AT_FDCWD, target.c_str(), RENAME_EXCHANGE) == 0) {
+      return {};
+    }
+    if (errno != EINVAL) return errno_error(errno, "failed to store " + target);
+    SKIFF_CHECK(move(replaced, staging));  // the file system cannot do that
     SKIFF_CHECK(ignore_error(Code::not_found, move(target, replaced)));
   }
   return move(staging, target);

@@ -29,6 +29,8 @@ struct IndexFile : ImageIndex {
     f.required("version", version);
     f.required("layers", layers);
     f.omit_empty("builtinNames", builtin_names);
+    if (f.reading()) records_owners = false;
+    f("recordsOwners", records_owners);
     f.required("images", list);
   }
 };
@@ -115,7 +117,8 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
 }
 
 std::string ImageIndex::encode() const {
-  IndexFile file{{.layers = layers, .builtin_names = builtin_names}};
+  IndexFile file{
+      {.layers = layers, .builtin_names = builtin_names, .records_owners = records_owners}};
   for (const auto& [id, record] : images) file.list.push_back(record);
   return api::record_json(file);
 }

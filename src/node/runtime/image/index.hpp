@@ -35,6 +35,8 @@ struct ImageIndex {
   std::map<std::string, std::uint64_t> layers;  // bytes, by diff id
   // Further names of built-in images, which are not in `images`: full tag -> the built-in's tag.
   std::map<std::string, std::string> builtin_names;
+  // False if version 0.1.0 wrote it, which recorded neither `lost_owners` nor kLostOwnersFlag.
+  bool records_owners = true;
 
   // Code::conflict if a newer version wrote it.
   static Result<ImageIndex> parse(std::string_view json);

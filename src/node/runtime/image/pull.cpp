@@ -65,7 +65,11 @@ bool is_retryable(const Error& e) {
 Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                            std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
                            std::string path, std::uint64_t downloaded_bytes) {
-  bool truncate = stream->status() == 200;
+  // Some servers send the requested range with status 200.
+  const std::string_view range = stream->headers().get("Content-Range");
+  bool truncate =
+      downloaded_bytes == 0 ||
+      (stream->status() == 200 && !range.starts_with(fmt::format("bytes {}-", downloaded_bytes)));
   if (truncate) downloaded_bytes = 0;
   bool ended = stream->status() == 416;
   while (!ended) {
@@ -116,9 +120,10 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
                                   std::string path) {
   auto& state = *fetch->state;
   Backoff backoff(500ms, 2s);
-  for (int attempt = 1;; ++attempt) {
-    const std::uint64_t downloaded_bytes =
-        co_await state.env.blocking->run([path] { return size_of(path); });
+  const auto measure = [path] { return size_of(path); };
+  std::uint64_t downloaded_bytes = co_await state.env.blocking->run(measure);
+  // Only attempts that get no further than an earlier one count.
+  for (std::uint64_t furthest = downloaded_bytes, failures = 0;;) {
     if (layer.size != 0 && downloaded_bytes == layer.size) co_return Result<void>{};
     const std::uint64_t offset =
         layer.size != 0 && downloaded_bytes < layer.size ? downloaded_bytes : 0;
@@ -129,9 +134,17 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
     } else {
       done = stream.error();
     }
-    if (done || attempt == kAttempts || !is_retryable(done.error())) co_return done;
-    log::debug("runtime", "layer download interrupted; retrying",
+    if (done || !is_retryable(done.error())) co_return done;
+    log::debug("runtime", "layer download interrupted",
                {{"digest", layer.digest}, {"error", done.error()}});
+    downloaded_bytes = co_await state.env.blocking->run(measure);
+    if (layer.size != 0 && downloaded_bytes > furthest) {
+      furthest = downloaded_bytes;
+      failures = 0;
+      backoff.reset();
+      continue;
+    }
+    if (++failures == kAttempts) co_return done;
     co_await state.env.clock->sleep_for(backoff.next());
   }
 }
@@ -242,6 +255,16 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
 
 }  // namespace
 
+PendingImage PendingImage::pulled(const ImageReference& ref, const std::string& digest,
+                                  ImageAccess access) {
+  PendingImage out;
+  out.access = std::move(access);
+  // With a digest the tag was not resolved, so it may name another image.
+  if (ref.digest.empty() && !ref.tag.empty()) out.tags.push_back(ref.name() + ":" + ref.tag);
+  out.digests.push_back(ref.name() + "@" + digest);
+  return out;
+}
+
 Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     const RegistrySettings& settings) const {
   http::ClientOptions http;
@@ -315,14 +338,11 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   while (work->running != 0) co_await work->progress.wait();
   if (work->error) co_return *work->error;
 
-  PendingImage pending;
-  pending.access = repository->access();
+  co_await share_name(repository, ref, resolved->digest, config);
+  PendingImage pending = PendingImage::pulled(ref, resolved->digest, repository->access());
   pending.config = std::move(config);
   pending.manifest = manifest.source.document.value_or("");
   pending.parsed = std::move(config_document);
-  // With a digest the tag was not resolved, so it may name another image.
-  if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
-  pending.digests.push_back(ref.name() + "@" + resolved->digest);
   co_return co_await add_image(std::move(pending));
 }
 
@@ -387,7 +407,9 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   RegistrySettings settings =
       configured == options.registries.end() ? RegistrySettings{} : configured->second;
   if (mirror) settings.endpoint = mirror->url;
-  if (source_ref.registry != ref.registry) settings.mirrored = ref.registry;
+  if (source_ref.registry != ref.registry && source_ref.registry != registry_host(ref.registry)) {
+    settings.mirrored = ref.registry;
+  }
   if (!local_node.loopback_host.empty() && is_loopback_registry(source_ref.registry)) {
     const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
     const std::string registry_url = (tls ? "https://" : "http://") + source_ref.registry;
@@ -404,8 +426,8 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);
-    return fetch(pull, std::make_shared<Repository>(*http, source_ref, auths, settings, bytes),
-                 ref);
+    auto repository = std::make_shared<Repository>(*http, source_ref, auths, settings, bytes);
+    return pull->offline ? fetch_offline(repository, ref) : fetch(pull, repository, ref);
   };
   std::vector<RegistryAuth> auths = keyring.find(source_ref);
   const bool has_logins = logins && !logins->empty();

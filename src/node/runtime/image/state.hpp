@@ -30,6 +30,10 @@ struct PendingImage {
   std::vector<std::string> digests;
   std::set<std::string> imported_digests;
   ImageAccess access = {};
+
+  // With the names that a pull of `ref` gives it. `digest` is what `ref` has resolved to.
+  static PendingImage pulled(const ImageReference& ref, const std::string& digest,
+                             ImageAccess access);
 };
 
 // Where a pull gets its layers from, and with which credential.
@@ -73,6 +77,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     Signal done;
     PullProgress progress;
     LayerCheck check = LayerCheck::metadata;
+    bool offline = false;  // see ImageStore::pull_offline()
   };
   // Protects an incoming image's layers from removal.
   class Lease {
@@ -130,6 +135,11 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<UniqueFd>> claim_download(std::string digest);
   // Records for adopt_cached() that `repository` has sent the layer.
   Task<void> share_layer(std::shared_ptr<Repository> repository, std::string diff_id);
+  // Records for fetch_offline() that `repository` has resolved `ref` to this image.
+  Task<void> share_name(std::shared_ptr<Repository> repository, ImageReference ref,
+                        std::string digest, std::string config);
+  // Like fetch(), but makes no request.
+  Task<Result<Image>> fetch_offline(std::shared_ptr<Repository> repository, ImageReference ref);
   // Like Repository::manifest(), which it calls unless that repository has sent it before.
   Task<Result<Repository::Manifest>> cached_manifest(std::shared_ptr<Repository> repository,
                                                      std::string digest);

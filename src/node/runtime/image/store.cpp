@@ -90,6 +90,7 @@ Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) con
   image.config = record.config;
   image.access = record.access;
   image.replaced = record.replaced;
+  image.wrong_owners = record.lost_owners && sets_owners && !record.digests.empty();
   for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(owner_disk.layer_path(id));
     const auto it = sizes.find(id);
@@ -296,8 +297,8 @@ Task<Result<void>> ImageStore::open() {
   SKIFF_CO_TRY(auto found, co_await state->env.blocking->run(std::move(read)));
   state->sets_owners = can_set_owners();
   for (const auto& [id, image] : found.index.images) {
-    if (!image.lost_owners || !state->sets_owners || is_pulled(image)) continue;
-    log::warn("runtime", "the files of an image have wrong owners; import it again",
+    if (!image.lost_owners || !state->sets_owners || !image.digests.empty()) continue;
+    log::warn("runtime", "the files of an image may have wrong owners; import it again",
               {{"image", image.tags.empty() ? id : *image.tags.begin()}});
   }
   state->index = std::move(found.index);
@@ -332,10 +333,7 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   const auto* shared = state->shared.index.find(ref, state->options.default_registry);
   if (shared != nullptr) co_return state->to_image(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
-  // The pull that follows unpacks it again.
-  const bool has_wrong_owners =
-      record != nullptr && record->lost_owners && state->sets_owners && is_pulled(*record);
-  if (record != nullptr && !has_wrong_owners) co_return state->to_image(*record);
+  if (record != nullptr) co_return state->to_image(*record);
   SKIFF_CO_CHECK(ImageReference::parse(ref));
   co_return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
 }
