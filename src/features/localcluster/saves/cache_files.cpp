@@ -81,7 +81,7 @@ Result<void> copy_cached_layers(const runtime::ImageCache& cache, const std::str
       if (layers.empty()) continue;
       const auto listed = [&](const sys::TreeEntry& entry) {
         const std::string id = entry.path.substr(0, entry.path.find('/'));
-        return layers.contains(id) ? sys::Transfer::share : sys::Transfer::skip;
+        return layers.contains(id) ? sys::Transfer::copy : sys::Transfer::skip;
       };
       for (const char* part : {"/layers", "/checksums"}) {
         SKIFF_CHECK(sys::copy_tree(cache.root() + part, store + part, listed));

@@ -38,9 +38,11 @@ constexpr const char* kUnsavedOfNode[] = {
     "kubelet/pods/*/volumes/kubernetes.io~secret"};
 constexpr const char* kKeptByReset[] = {"audit", "crashes", "created-snapshots", "snapshots",
                                         "uploaded-snapshots"};
-// These files are named after their content. Only a cluster without the image cache has layers.
-constexpr const char* kImmutable[] = {"node-*/images/blobs", "node-*/images/layers",
-                                      "node-*/images/packed", "registry/blobs"};
+// These files are named after their content. Layers are shared only through the image cache.
+constexpr const char* kImmutable[] = {"node-*/images/blobs", "registry/blobs"};
+// Copies of layers for other nodes. They are not in kUnsavedOfNode, since exports of 0.1.0 have
+// them.
+constexpr const char* kCompressedLayers[] = {"node-*/images/packed/*"};
 // What pods and images have written. Nodes follow no links in there.
 constexpr const char* kPodData[] = {"node-*/storage/*/*", "node-*/images/layers/*/*",
                                     "node-*/kubelet/pods/*/volumes/kubernetes.io~empty-dir/*/*"};
@@ -100,7 +102,8 @@ bool is_node_system_file(std::string_view path) {
 }
 
 Result<sys::Transfer> saved_files(const sys::TreeEntry& entry) {
-  if (is_unsaved(entry.path)) return sys::Transfer::skip;
+  if (is_unsaved(entry.path) || is_covered(kCompressedLayers, entry.path))
+    return sys::Transfer::skip;
   if (is_covered(kImmutable, entry.path)) return sys::Transfer::share;
   if (!S_ISLNK(entry.mode) || allows_special_file(entry, "")) return sys::Transfer::copy;
   const std::string_view in_node = path_in_node(entry.path);

@@ -15,7 +15,7 @@ inline constexpr const char* kSaveSnapshotFile = "state.snapshot";
 bool describes_save(std::string_view path);
 
 // For copying a cluster to a save, and back. Skips keys, the database, and what a start creates
-// again, and shares images. Fails for a link that would make two clusters use the same files.
+// again, and shares blobs. Fails for a link that would make two clusters use the same files.
 Result<sys::Transfer> saved_files(const sys::TreeEntry& entry);
 
 // For the entries of node-1 that a reset keeps, apart from its keys: backups and records.
