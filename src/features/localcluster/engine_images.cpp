@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 
+#include "engine_versions.hpp"
 #include "image_cache.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
@@ -29,16 +30,8 @@ std::string origin_note(const std::string& id) { return "an engine supplied " + 
 
 // Running Podman takes time, and creates its storage.
 bool has_used_podman(const HostSession& session) {
-  const std::string home = session.variable("HOME");
-  const std::string data =
-      session.uid == 0 ? "/var/lib" : session.variable("XDG_DATA_HOME", home + "/.local/share");
-  const std::string config =
-      session.uid == 0 ? "/etc" : session.variable("XDG_CONFIG_HOME", home + "/.config");
-  for (const char* name : {"CONTAINER_CONNECTION", "CONTAINER_HOST", "CONTAINERS_STORAGE_CONF"}) {
-    if (session.variables.contains(name)) return true;
-  }
-  return cmdutil::path_exists(data + "/containers/storage") ||
-         cmdutil::path_exists(config + "/containers/storage.conf");
+  return session.selects_podman() || cmdutil::path_exists(session.podman_storage()) ||
+         cmdutil::path_exists(session.podman_config() + "/storage.conf");
 }
 
 // Nothing unless the image has this very name: engines also match IDs and parts of names.
@@ -68,27 +61,6 @@ std::optional<EngineImage> describe_engine_image(const commands::ContainerEngine
   out.built = is_local || !is_in_registry || details["Labels"].has("io.buildah.version") ||
               (details.has("Descriptor") && !details["Identity"].has("Pull"));
   return out;
-}
-
-// The newest image of that name in any engine. Blocks.
-Result<std::optional<EngineImage>> find_engine_image(const std::vector<HostSession>& sessions,
-                                                     const runtime::ImageReference& name) {
-  std::optional<EngineImage> newest;
-  std::optional<Error> failure;
-  for (const HostSession& session : sessions) {
-    for (const std::string program : {"docker", "podman"}) {
-      if (program == "podman" && !has_used_podman(session)) continue;
-      const commands::ContainerEngine engine{program, session.launcher, session.environment()};
-      const Result<api::Value> details = commands::inspect_image(engine, name.to_string());
-      if (!details) failure = details.error();
-      const auto found = details ? describe_engine_image(engine, *details, name) : std::nullopt;
-      if (!found || (newest && newest->created >= found->created)) continue;
-      newest = found;
-      newest->user = session.uid;
-    }
-  }
-  if (failure && !newest) return *failure;
-  return newest;
 }
 
 // Whether `image` is to replace the cluster's image `id`. Blocks.
@@ -149,6 +121,7 @@ EngineImages::EngineImages(Env env, cmdutil::LocalCluster cluster,
       sets_owners_(nodes_have_users()),
       started_(env.executor),
       calls_(env),
+      inspections_(env.executor),
       loads_(env.executor) {}
 
 void EngineImages::start(client::HttpClient& client) {
@@ -161,13 +134,60 @@ Task<http::Response> EngineImages::respond(const http::Request* request) {
   co_return http::Response::text(engine ? 200 : 500, engine ? *engine : engine.error().message);
 }
 
+Task<Result<std::optional<EngineImage>>> EngineImages::inspect(const HostSession* session,
+                                                               std::string program,
+                                                               runtime::ImageReference name) {
+  constexpr std::size_t kMaxAnswers = 1000;
+  const std::string key = fmt::format("{} {} {}", session->uid, program, name.to_string());
+  const std::uint64_t earlier_inspections = inspection_count_;
+  const KeyedMutex::Lock lock = co_await inspections_.lock(key);
+  // An answer from before this request may predate a build, unless the version shows otherwise.
+  const std::uint64_t number = ++inspection_count_;
+  const std::optional<std::string> version =
+      co_await engine_version(env_, *session, program, name.to_string());
+  if (const auto known = answers_.find(key); known != answers_.end()) {
+    const Answer& answer = known->second;
+    if (answer.number > earlier_inspections || (version && version == answer.version)) {
+      co_return answer.image;
+    }
+  }
+  const commands::ContainerEngine engine{program, session->launcher, session->environment()};
+  auto run = [engine, text = name.to_string()] { return commands::inspect_image(engine, text); };
+  const Result<api::Value> details =
+      co_await calls_.run(key, IsolatedCalls::kNoLimit, std::move(run));
+  Answer answer{number, details && !details->is_null() ? version : std::nullopt, std::nullopt};
+  if (details) {
+    std::optional<EngineImage> image = describe_engine_image(engine, *details, name);
+    if (image) image->user = session->uid;
+    answer.image = std::move(image);
+  } else {
+    answer.image = details.error();
+  }
+  if (answers_.size() >= kMaxAnswers) answers_.clear();
+  co_return answers_.insert_or_assign(key, std::move(answer)).first->second.image;
+}
+
+Task<Result<std::optional<EngineImage>>> EngineImages::find(runtime::ImageReference name) {
+  std::optional<EngineImage> newest;
+  std::optional<Error> failure;
+  for (const HostSession& session : sessions_) {
+    const bool has_podman = co_await env_.blocking->run([&] { return has_used_podman(session); });
+    for (const std::string program : {"docker", "podman"}) {
+      if (program == "podman" && !has_podman) continue;
+      const auto found = co_await inspect(&session, program, name);
+      if (!found) failure = found.error();
+      if (found && *found && (!newest || newest->created < (*found)->created)) newest = *found;
+    }
+  }
+  if (failure && !newest) co_return *failure;
+  co_return newest;
+}
+
 Task<Result<std::string>> EngineImages::update(const http::Query* query) {
   SKIFF_CO_TRY(const auto name, runtime::ImageReference::parse(query->get("image")));
   const std::string id(query->get("has"));
   const std::uint64_t earlier_loads = load_count_;
-  auto find = [sessions = sessions_, name] { return find_engine_image(sessions, name); };
-  SKIFF_CO_TRY(const std::optional<EngineImage> image,
-               co_await calls_.run(name.to_string(), IsolatedCalls::kNoLimit, std::move(find)));
+  SKIFF_CO_TRY(const std::optional<EngineImage> image, co_await find(name));
   if (!image) co_return std::string();
   SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
   const std::string node = cmdutil::node_name(settings.number_of_node(query->get("node")));

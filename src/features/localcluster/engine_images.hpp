@@ -4,6 +4,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -12,6 +13,7 @@
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
+#include "skiff/node/runtime/images.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/commands/container_engines.hpp"
 
@@ -39,6 +41,17 @@ class EngineImages {
   Task<http::Response> respond(const http::Request* request);
 
  private:
+  // What one engine last said about one name.
+  struct Answer {
+    std::uint64_t number = 0;            // inspection_count_ when it was asked
+    std::optional<std::string> version;  // engine_version() from before that, if the answer lasts
+    Result<std::optional<EngineImage>> image;
+  };
+
+  Task<Result<std::optional<EngineImage>>> inspect(const HostSession* session, std::string program,
+                                                   runtime::ImageReference name);
+  // The newest image of that name in any engine.
+  Task<Result<std::optional<EngineImage>>> find(runtime::ImageReference name);
   // Returns the name of the engine, or "" if the node's image is to stay.
   Task<Result<std::string>> update(const http::Query* query);
   Task<Result<void>> load(EngineImage image, std::string name);
@@ -51,6 +64,9 @@ class EngineImages {
   client::HttpClient* client_ = nullptr;
   Signal started_;
   IsolatedCalls calls_;
+  KeyedMutex inspections_;                 // by user, engine and name
+  std::map<std::string, Answer> answers_;  // likewise
+  std::uint64_t inspection_count_ = 0;
   KeyedMutex loads_;  // by name
   std::uint64_t load_count_ = 0;
   // By name, the engine's ID of the image that was loaded last, and load_count_ afterwards.

@@ -45,6 +45,21 @@ std::string HostSession::variable(const std::string& name, const std::string& fa
   return found == variables.end() ? fallback : found->second;
 }
 
+std::string HostSession::podman_storage() const {
+  return (uid == 0 ? "/var/lib" : variable("XDG_DATA_HOME", variable("HOME") + "/.local/share")) +
+         "/containers/storage";
+}
+
+std::string HostSession::podman_config() const {
+  return (uid == 0 ? "/etc" : variable("XDG_CONFIG_HOME", variable("HOME") + "/.config")) +
+         "/containers";
+}
+
+bool HostSession::selects_podman() const {
+  return variables.contains("CONTAINER_CONNECTION") || variables.contains("CONTAINER_HOST") ||
+         variables.contains("CONTAINERS_STORAGE_CONF") || variables.contains("CONTAINERS_CONF");
+}
+
 std::vector<std::string> HostSession::environment() const {
   std::vector<std::string> out;
   for (const auto& [name, value] : variables) out.push_back(name + "=" + value);

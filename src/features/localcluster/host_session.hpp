@@ -22,6 +22,12 @@ struct HostSession {
 
   std::string variable(const std::string& name, const std::string& fallback = "") const;
   std::vector<std::string> environment() const;  // as NAME=VALUE
+
+  // Podman's default directories.
+  std::string podman_storage() const;
+  std::string podman_config() const;
+  // Whether a variable names another machine's Podman, or other settings for it.
+  bool selects_podman() const;
 };
 
 // The supervisor's own session. If `owner` created the cluster with sudo, that user's comes first.

@@ -1,6 +1,7 @@
 #include "skiff/program/commands/container_engines.hpp"
 
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
 
 namespace skiff::commands {
@@ -22,7 +23,13 @@ Result<api::Value> inspect_image(const ContainerEngine& engine, const std::strin
   if (!result && result.error().code == Code::timeout) {
     return Error{Code::timeout, engine.name + " does not respond"};
   }
-  if (!result || result->status != 0) return api::Value();
+  if (!result) return api::Value();
+  if (result->status != 0) {
+    const std::string errors = lower(result->errors);
+    const bool is_absent = errors.find("no such image") != std::string::npos ||
+                           errors.find("image not known") != std::string::npos;
+    return is_absent ? api::Value::object() : api::Value();
+  }
   const auto list = api::parse_json(result->output);
   return list ? (*list)[std::size_t{0}] : api::Value();
 }

@@ -68,7 +68,7 @@ class ImageSpool {
 std::vector<std::string> engines_for(const std::string& image) {
   const auto inspect = [&](const char* engine) {
     const Result<api::Value> details = inspect_image({engine}, image);
-    return details ? *details : api::Value();
+    return details && details->has("Id") ? *details : api::Value();
   };
   const api::Value docker = inspect("docker");
   if (docker.is_null()) return {"podman", "docker"};

@@ -17,8 +17,8 @@ struct ContainerEngine {
   std::vector<std::string> environment = {};  // as in sys::Program
 };
 
-// What `ENGINE image inspect` reports, or null if the engine is missing, is not running or lacks
-// the image. Fails with timeout.
+// What `ENGINE image inspect` reports. It is an empty object if the engine says that it lacks the
+// image, and null if the engine is missing or fails. Fails with timeout.
 Result<api::Value> inspect_image(const ContainerEngine& engine, const std::string& image);
 
 // Of a result of inspect_image(); the epoch if it does not say.
