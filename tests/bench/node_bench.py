@@ -21,11 +21,12 @@ import time
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
 import container_view
 import languages
+import large_image
 import operator_objects
 import sandbox
 import tools
 import workloads
-from api import is_ready
+from api import Api, is_ready
 from cluster_in_use import ClusterInUse
 from clusters import PODS
 from common import SKIFF, text_of, wait_for
@@ -36,6 +37,8 @@ from upstream import KUBECONFIG
 
 INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server kubernetes-node etcd"
 BROKEN = "crash-loop missing-image missing-config-map never-ready never-live unschedulable".split()
+CLIENTS = r"\((informers|docker-registry)\)"
+LAYERS = pathlib.Path(__file__).resolve().parents[2] / "build/bench/large-image"
 results = {}
 api = container_view.admin()
 
@@ -48,7 +51,7 @@ def report(row, value):
 def processes():
     """Yields the directory, the name and the later fields of `stat` of the processes in this PID namespace, except clients."""
     for path in pathlib.Path("/proc").glob("[0-9]*"):
-        if path.name != "1" and (stat := text_of(path / "stat")) and "(informers)" not in stat:
+        if path.name != "1" and (stat := text_of(path / "stat")) and not re.search(CLIENTS, stat):
             yield path, re.split(r" \(|\) ", stat)[1], stat.rpartition(")")[2].split()
 
 
@@ -129,9 +132,9 @@ def start(scratch):
     report("From an empty directory to a node that takes pods, s", time.monotonic() - began)
 
 
-def deploy(name, count, **probes):
+def deploy(name, count, api=api, **fields):
     """Returns the seconds until a watch shows that the pods of a new Deployment are Ready."""
-    container = workloads.container(command="httpd -f -p 8080 -h /www".split(), **probes)
+    container = {**workloads.container(command="httpd -f -p 8080 -h /www".split()), **fields}
     spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
     client = api.connect(300)
 
@@ -233,6 +236,41 @@ def streams(megabytes=200):
     delete_all()
 
 
+def pull():
+    """Each side does all its work within one turn, because the pull is timed by the clock."""
+    wait_for_turn()
+    registry, size = large_image.serve(LAYERS, pathlib.Path(os.environ["SCRATCH"]))
+    os.sync()
+    row, before = f"First pull of {size:.0f} MB from a local registry, to Ready", cpu_seconds()
+    report(f"{row}, s", deploy("pull", 1, image=large_image.NAME, imagePullPolicy="IfNotPresent"))
+    report(f"{row}: CPU, s", cpu_seconds() - before)
+    delete_all()
+    if os.environ["SIDE"] == "skiff":
+        home = pathlib.Path("home").resolve()
+        local_cluster(home, "first")
+        for name in "go", "jdk":  # so that a download would fail
+            registry.lose_blob((LAYERS / f"{name}.gz").read_bytes())
+        seconds = statistics.median(local_cluster(home, f"new-{i}") for i in range(5))
+        report("A new local cluster, to a Ready pod of that image, median of 5, s", seconds)
+        shutil.rmtree(home)
+    registry.stop()
+    os.sync()
+
+
+def local_cluster(home, name):
+    """Returns the seconds from `skiff up` to a Ready pod of the large image, and deletes the cluster."""
+    env = {**os.environ, "HOME": str(home), "SKIFF_CLUSTERS": f"{home}/clusters", "KUBECONFIG": f"{home}/config"}
+    home.mkdir(exist_ok=True)
+    os.sync()
+    began = time.monotonic()
+    subprocess.run([SKIFF, "up", name], env=env, check=True, stdout=subprocess.DEVNULL)
+    client = Api.from_kubeconfig(home / "config", f"skiff-{name}")
+    deploy("pull", 1, client, image=large_image.NAME, imagePullPolicy="IfNotPresent")
+    seconds = time.monotonic() - began
+    subprocess.run([SKIFF, "down", name], env=env, check=True, stdout=subprocess.DEVNULL)
+    return seconds
+
+
 def objects():
     def memory_at_rest(state):
         time.sleep(30)
@@ -259,7 +297,7 @@ def broken():
     observe("Six broken pods and a CronJob", 330, 600)
 
 
-ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, objects, broken)}
+ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, pull, objects, broken)}
 
 
 def measure():
@@ -280,9 +318,9 @@ def run_side(side, rows, turns, other_end, file):
 
 
 def run(sides):
-    """The objects get a cluster of their own, so that they and the pods do not count in each other's memory."""
-    figures = {side: {} for side in sides}
-    for rows in filter(None, (set(args.rows) - {"objects"}, set(args.rows) & {"objects"})):
+    """The objects and the pull get clusters of their own, so that they and the pods do not count in each other's memory."""
+    figures, apart = {side: {} for side in sides}, ("pull", "objects")
+    for rows in filter(None, (set(args.rows) - set(apart), *(set(args.rows) & {row} for row in apart))):
         with tempfile.TemporaryDirectory() as directory:
             ends, fork = socket.socketpair(), multiprocessing.get_context("fork")
             files = [pathlib.Path(directory, side) for side in sides]
@@ -327,10 +365,13 @@ if os.getpid() == 1:
     sys.exit(measure())
 if "objects" in args.rows:
     (os.environ["INFORMERS"],) = languages.go("informers")
+if "pull" in args.rows:
+    large_image.build(LAYERS)
 if args.skiff_only:
     run(["skiff"])
 else:
     ours, theirs = run(["skiff", "upstream"])
     print("| | skiff | Upstream | Ratio |\n| --- | --- | --- | --- |")
     for row, value in ours.items():
-        print(f"| {row} | {value:,.2f} | {theirs[row]:,.2f} | {f'{theirs[row] / value:.2f}x' if value else ''} |")
+        other = f"{theirs[row]:,.2f}" if row in theirs else ""
+        print(f"| {row} | {value:,.2f} | {other} | {f'{theirs[row] / value:.2f}x' if value and other else ''} |")

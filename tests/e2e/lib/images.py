@@ -170,10 +170,11 @@ class Registry:
             "PUT", f"{place}{'&' if '?' in place else '?'}digest={digest(data)}", data, "application/octet-stream"
         )
 
-    def push(self, repository, tag, command, layers=None):
+    def push(self, repository, tag, command, layers=None, gzipped=None):
+        """`gzipped` has the blobs to send in place of the plain `layers`."""
         layers = layers or [busybox_rootfs()]
         config = image_config(layers, command)
-        for blob in (*layers, config):
+        for blob in (*(gzipped or layers), config):
             self.push_blob(repository, blob)
         manifest = json.dumps(
             {
@@ -186,11 +187,11 @@ class Registry:
                 },
                 "layers": [
                     {
-                        "mediaType": "application/vnd.docker.image.rootfs.diff.tar",
+                        "mediaType": "application/vnd.docker.image.rootfs.diff.tar" + (".gzip" if gzipped else ""),
                         "size": len(layer),
                         "digest": digest(layer),
                     }
-                    for layer in layers
+                    for layer in gzipped or layers
                 ],
             }
         )
