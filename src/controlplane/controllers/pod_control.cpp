@@ -7,10 +7,11 @@ namespace skiff::controllers {
 Task<Result<void>> PodControl::create(api::ObjectView owner,
                                       std::vector<Document<corev1::Pod>> pods,
                                       Outcome* outcome) const {
-  for (auto at = pods.begin(); at != pods.end();) {
+  std::ptrdiff_t size = 1;
+  for (auto at = pods.begin(); at != pods.end(); size = std::min(2 * size, kWritesPerBatch)) {
     if ((*at)->labels().empty()) co_return Error{Code::invalid, "unable to create pods, no labels"};
     std::vector<Write> writes;
-    for (; at != pods.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
+    for (; at != pods.end() && std::ssize(writes) < size; ++at) {
       writes.push_back(create_write(resources::kPods, std::move(*at)));
     }
     const auto results = co_await context_.client->batch(std::move(writes));

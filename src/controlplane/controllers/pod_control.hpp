@@ -14,8 +14,9 @@ class PodControl {
   explicit PodControl(Context context)
       : context_(context), pods_(&context.informers->get(resources::kPods)) {}
 
-  // Stops after a batch with an error, because a quota or policy would refuse the rest too. Returns
-  // that error, unless the namespace is terminating.
+  // Creates batches of 1, 2, 4 and so on (upstream's slow start), and stops after one with an
+  // error, because a quota or policy would refuse the rest too. Returns that error, unless the
+  // namespace is terminating.
   Task<Result<void>> create(api::ObjectView owner, std::vector<Document<corev1::Pod>> pods,
                             Outcome* outcome) const;
   // Pods that are gone already count as deleted.

@@ -137,6 +137,28 @@ TEST_CASE("PVCs that are bound at the same time choose different volumes") {
   CHECK(attempts == kCount);
 }
 
+TEST_CASE("pods are created in batches that double, until one is refused") {
+  Cluster c;
+  c.create(resources::kReplicaSets.in("a"),
+           "{apiVersion: apps/v1, kind: ReplicaSet, metadata: {name: web}, spec: {replicas: 200, "
+           "selector: {matchLabels: {app: web}}, "
+           "template: {metadata: {labels: {app: web}}}}}");
+  int attempts = 0;
+  std::map<std::size_t, int> by_batch;
+  c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource != "pods") return std::nullopt;
+    ++by_batch[c.api.batches];
+    if (++attempts > 120) return Error{Code::forbidden, "injected"};
+    return std::nullopt;
+  };
+  const test::Manager manager(c.loop, c.api, {"replicaset"});
+  c.loop.run(10s);
+  std::vector<int> sizes;
+  for (const auto& [batch, size] : by_batch) sizes.push_back(size);
+  sizes.resize(10);
+  CHECK(sizes == std::vector{1, 2, 4, 8, 16, 32, 50, 50, 1, 1});
+}
+
 TEST_CASE("a workload adopts many pods in small batches, even if one of them is refused") {
   constexpr int kCount = 1000;
   Cluster c;
