@@ -18,11 +18,9 @@ constexpr const char* kLacksPodCidr = "no pod CIDR";   // a key of the first
 using Ranges = std::vector<Prefix>;
 using CidrFamilies = std::vector<CidrAllocator>;
 
-// A Node gets no CIDR until a kubelet has reported for it, so that it uses up no range and its
-// creator can still replace it unchanged. The pods of a virtual node need no routable addresses.
+// The pods of a virtual node need no routable addresses.
 bool lacks_pod_cidr(corev1::Node node) {
-  return node.spec().pod_cidrs().empty() && !node.status().node_info().kubelet_version().empty() &&
-         !node.deleting() && !wellknown::is_virtual(node.json());
+  return node.spec().pod_cidrs().empty() && !node.deleting() && !wellknown::is_virtual(node.json());
 }
 
 Ranges occupied_ranges(corev1::Node node) {
