@@ -45,13 +45,8 @@ def in_control_plane(difference, steps, recorded, seen):
     deleted = "metadata.deletionTimestamp" in stateful_set
     yield "ControllerRevision", deleted and not ours
     yield r"StatefulSet\.status\.(currentRevision|currentReplicas|updateRevision)", deleted
-    # An orphaned EndpointSlice stays.
+    # An orphaned EndpointSlice stays. Upstream loses it if it happens to sync the Service during the deletion.
     yield "EndpointSlice", did(steps[-1:], "'Service'", "Orphan") and ours
-    # A recreated Service takes over an empty orphaned slice, which then goes with it.
-    empty = theirs and not any(path.startswith(("metadata.ownerReferences", "endpoints")) for path in theirs)
-    orphaned = empty and did(steps[:-1], "'Service'", "Orphan")
-    yield r"EndpointSlice\.metadata\.ownerReferences.*", orphaned and "Service/w" in seen
-    yield "EndpointSlice", orphaned and did(steps[-1:], "DELETE", "'Service'")
     # Pod-level resources count in scores.
     yield r"Pod\.spec\.nodeName", "spec.resources.limits.cpu" in theirs and difference.recorded and difference.seen
     # Topology spread does not wait for terminating victims.
@@ -62,10 +57,6 @@ def in_control_plane(difference, steps, recorded, seen):
     repelled = any("podAntiAffinity.required" in str(step["changes"].get(alias)) for step in steps for alias in gone)
     retried = repelled and ours.get("spec.nodeName", "") == theirs.get("status.nominatedNodeName")
     yield r"Pod\.(spec\.nodeName|status\.conditions\.PodScheduled\.\w+)", retried
-    # A shorter toleration advances an eviction.
-    expired = any(path.endswith("tolerationSeconds") and value <= 0 for path, value in theirs.items())
-    evicted = "metadata.deletionTimestamp" not in theirs and "DeletionByTaintManager" in ours.values()
-    yield r"Pod\.(metadata\.(deletion\w+|generation)|status\.conditions\.DisruptionTarget\.\w+)", expired and evicted
     # Since version 1.36, the time for which a Job was suspended does not count against its deadline.
     job = {*recorded.get("Job/w", {}).values()}
     resumed = did(steps[-1:], "'suspend': False") and "JobResumed" in seen.get("Job/w", {}).values()

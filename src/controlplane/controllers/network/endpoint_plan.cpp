@@ -52,24 +52,20 @@ Document<EndpointSlice> make_slice(const EndpointGroup& group, ListView<Endpoint
   return slice;
 }
 
-// Moves endpoints into a draft slice until it is full or only `keep` are left.
-void fill(Draft& draft, EndpointRefs& left, std::size_t keep) {
-  while (left.size() > keep && draft.size() < kMaxPerSlice) {
-    draft.planned.push_back(left.back());
-    left.pop_back();
-    draft.changed = true;
-  }
-}
-
 class EndpointPlanner {
  public:
   EndpointPlanner(const SliceInput& input, metrics::Counter& examined)
       : prototype_(*input.prototype),
-        sets_annotations_(input.sets_annotations),
+        mirrors_(input.mirrors),
+        capacity_(mirrors_ ? kMaxAddresses : kMaxPerSlice),
         changed_(input.changed),
         examined_(examined) {
     for (const Ptr<EndpointSlice>& slice : input.existing) {
       if (slice->deleting()) continue;
+      if (!mirrors_ && api::controller_of(*slice).uid() != api::controller_of(prototype_).uid()) {
+        out_.remove.push_back(slice);
+        continue;
+      }
       const std::string key = group_key(slice->address_type().str(), slice->ports());
       drafts_[key].push_back({slice, !has_same_metadata(*slice)});
     }
@@ -120,7 +116,7 @@ class EndpointPlanner {
       examined_.add(draft.size());
     }
     while (!left.empty()) {
-      const std::size_t count = std::min(left.size(), kMaxPerSlice);
+      const std::size_t count = std::min(left.size(), capacity_);
       add(*desired, std::span(left).last(count));
       left.erase(left.end() - static_cast<long>(count), left.end());
       examined_.add(count);
@@ -137,7 +133,7 @@ class EndpointPlanner {
                           empty->second.front().slice->endpoints().empty();
       if (exists) {
         empty->second.erase(empty->second.begin());
-      } else {
+      } else if (!keep_foreign_placeholder(family)) {
         add(placeholder, {});
       }
     }
@@ -151,8 +147,28 @@ class EndpointPlanner {
  private:
   bool has_same_metadata(EndpointSlice slice) const {
     return slice.labels() == prototype_.labels() &&
-           (!sets_annotations_ || slice.annotations() == prototype_.annotations()) &&
+           (!mirrors_ || slice.annotations() == prototype_.annotations()) &&
            slice.metadata().owner_references() == prototype_.metadata().owner_references();
+  }
+
+  // As upstream, a placeholder is not replaced only because it has another owner, or none.
+  bool keep_foreign_placeholder(const std::string& family) {
+    const auto found = std::ranges::find_if(out_.remove, [&](const Ptr<EndpointSlice>& slice) {
+      return slice->address_type().str() == family && slice->endpoints().empty() &&
+             slice->ports().empty() && slice->labels() == prototype_.labels();
+    });
+    if (found == out_.remove.end()) return false;
+    out_.remove.erase(found);
+    return true;
+  }
+
+  // Moves endpoints into a draft slice until it is full or only `keep` are left.
+  void fill(Draft& draft, EndpointRefs& left, std::size_t keep) const {
+    while (left.size() > keep && draft.size() < capacity_) {
+      draft.planned.push_back(left.back());
+      left.pop_back();
+      draft.changed = true;
+    }
   }
 
   // Updates the draft's desired endpoints, which it takes from `desired`, and drops the others.
@@ -177,15 +193,15 @@ class EndpointPlanner {
 
   // Slices that change anyway take new endpoints first, the fullest before the others; then at most
   // one more slice is touched, the fullest that takes all that would not fill a new slice.
-  static void place(std::vector<Draft>& drafts, EndpointRefs& left) {
+  void place(std::vector<Draft>& drafts, EndpointRefs& left) const {
     std::ranges::stable_sort(drafts,
                              [](const Draft& a, const Draft& b) { return a.size() > b.size(); });
     for (Draft& draft : drafts) {
       if (draft.changed && draft.size() > 0) fill(draft, left, 0);
     }
     for (Draft& draft : drafts) {
-      const std::size_t rest = left.size() % kMaxPerSlice;
-      if (draft.size() + rest <= kMaxPerSlice) fill(draft, left, left.size() - rest);
+      const std::size_t rest = left.size() % capacity_;
+      if (draft.size() + rest <= capacity_) fill(draft, left, left.size() - rest);
     }
   }
 
@@ -211,7 +227,7 @@ class EndpointPlanner {
         .metadata()
         .set_labels(prototype_.labels())
         .set_owner_references(prototype_.metadata().owner_references());
-    if (sets_annotations_) next.edit().metadata().set_annotations(if_set(prototype_.annotations()));
+    if (mirrors_) next.edit().metadata().set_annotations(if_set(prototype_.annotations()));
     out_.update.push_back(std::move(next));
   }
 
@@ -232,7 +248,8 @@ class EndpointPlanner {
   }
 
   EndpointSlice prototype_;
-  bool sets_annotations_;
+  bool mirrors_;
+  std::size_t capacity_;  // endpoints in one slice
   const std::optional<ChangedPods>& changed_;
   metrics::Counter& examined_;
   std::map<std::string, std::vector<Draft>> drafts_;

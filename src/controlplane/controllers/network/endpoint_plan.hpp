@@ -81,7 +81,9 @@ struct SliceInput {
   // Address families that get an empty slice when they would have none.
   std::vector<std::string> placeholders;
   std::optional<ChangedPods> changed;
-  bool sets_annotations = false;  // existing slices also get those of the prototype
+  // The slices mirror an Endpoints object: they hold up to kMaxAddresses, and existing ones get the
+  // prototype's annotations and owner. Otherwise those of another owner are replaced.
+  bool mirrors = false;
 };
 
 SliceChanges plan_slices(SliceInput input, metrics::Counter& examined);

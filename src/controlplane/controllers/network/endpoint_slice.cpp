@@ -318,7 +318,7 @@ class MirroringController final : public SliceWriter {
     if (endpoints && should_mirror(*endpoints)) {
       SliceInput input = input_for(*endpoints);
       input.desired = mirrored_groups(*endpoints);
-      input.sets_annotations = true;
+      input.mirrors = true;
       const auto metadata = input.prototype.edit().metadata();
       if (!endpoints->annotations().empty()) metadata.set_annotations(endpoints->annotations());
       metadata.annotations().erase(kTriggerTime);

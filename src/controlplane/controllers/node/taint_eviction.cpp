@@ -4,6 +4,7 @@
 
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
+#include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/wellknown/autonomous_node.hpp"
 
 namespace skiff::controllers {
@@ -64,13 +65,16 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
   constexpr const char* kReason = "DeletionByTaintManager";
   if (pod->deleting() && api::find_condition(pod->status(), "DisruptionTarget").reason() == kReason)
     co_return outcome;
-  const std::optional<Duration> delay = eviction_delay(*pod, *evicting_taints(*node));
-  if (!delay || *delay == Duration{}) cancel(*pod);
+  const ListDocument<corev1::Taint> taints = evicting_taints(*node);
+  const std::optional<Duration> delay = eviction_delay(*pod, *taints);
+  const bool tolerated = std::ranges::all_of(*taints, [&](corev1::Taint taint) {
+    return api::any_tolerates(pod->spec().tolerations().json(), api::Taint::parse(taint.json()));
+  });
+  if (!delay || !tolerated) cancel(*pod);
   if (!delay) co_return outcome;
   const TimePoint current_time = context_.env.clock->now();
-  Wait& entry = waiting_.try_emplace(pod->uid(), Wait{current_time, *delay}).first->second;
-  entry.limit = std::min(entry.limit, *delay);  // a scheduled eviction cannot be postponed
-  const Wait wait = entry;
+  // As upstream, a scheduled eviction keeps its time if the limit changes.
+  const Wait wait = waiting_.try_emplace(pod->uid(), Wait{current_time, *delay}).first->second;
   if (const Duration left = wait.limit - (current_time - wait.since); left > Duration{}) {
     outcome.requeue_after = left;
     co_return outcome;
@@ -79,7 +83,7 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
   event(*pod, "Normal", "TaintManagerEviction", "Marking for deletion Pod " + key.to_string());
   auto evicted = co_await evict_tainted_pod(
       pods_, pod, kReason, "Taint manager: deleting due to NoExecute taint", now());
-  if (!evicted && *delay > Duration{} && pods_.get(key)->uid() == pod->uid())
+  if (!evicted && wait.limit > Duration{} && pods_.get(key)->uid() == pod->uid())
     waiting_[pod->uid()] = wait;
   co_return evicted;
 }

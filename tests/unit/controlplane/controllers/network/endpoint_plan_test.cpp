@@ -151,12 +151,26 @@ TEST_CASE("changed labels reach every slice") {
   CHECK(plan(one(group(0, 120)), present, f, kV4).update.size() == 2);
 }
 
-TEST_CASE("a new Service of the same name takes over the slices") {
+TEST_CASE("a new Service of the same name replaces the slices, except a placeholder") {
   Value f = prototype();
-  f.member("metadata").member("ownerReferences").push_back(Value::object({{"uid", "new"}}));
+  const Value owner = Value::object({{"uid", "new"}, {"controller", true}});
+  f.member("metadata").member("ownerReferences").push_back(owner);
   const SliceChanges c = plan(one(group(0, 5)), {slice("s", group(0, 5))}, f, kV4);
-  REQUIRE(c.update.size() == 1);
-  CHECK(c.update[0]->metadata().owner_references()[0].uid() == "new");
+  CHECK(c.update.empty());
+  CHECK(c.remove.size() == 1);
+  REQUIRE(c.create.size() == 1);
+  CHECK(c.create[0]->metadata().owner_references()[0].uid() == "new");
+  CHECK(plan({}, {slice("s", {"IPv4"})}, f, kV4).empty());
+  CHECK(plan(one(group(0, 5)), {slice("s", {"IPv4"})}, f, kV4).remove.size() == 1);
+}
+
+TEST_CASE("a mirrored slice holds a thousand endpoints") {
+  metrics::Counter examined;
+  SliceInput input;
+  input.desired = one(group(0, 1000));
+  input.prototype = Document<EndpointSlice>(prototype());
+  input.mirrors = true;
+  CHECK(plan_slices(std::move(input), examined).create.size() == 1);
 }
 
 TEST_CASE("zone hints approach each zone's share, not only its minimum") {
