@@ -36,7 +36,7 @@ void add_entry(X509_NAME* name, int nid, std::string_view value) {
 void fill_name(X509_NAME* name, const Subject& subject, SubjectDetails attributes = {}) {
   for (const std::string& organization : subject.organizations)
     attributes.emplace_back(NID_organizationName, organization);
-  attributes.emplace_back(NID_commonName, subject.common_name);
+  if (!subject.common_name.empty()) attributes.emplace_back(NID_commonName, subject.common_name);
   for (const int nid : kSubjectAttributes) {
     for (const auto& [type, value] : attributes) {
       if (type == nid) add_entry(name, nid, value);
@@ -184,9 +184,6 @@ KeyPair CertificateAuthority::key_pair() const { return {certificate_.to_pem(), 
 Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& random,
                                                const PublicKey& key,
                                                const LeafOptions& options) const {
-  if (options.subject.common_name.empty()) {
-    return Error{Code::bad_request, "a certificate needs a common name"};
-  }
   SKIFF_TRY(const NamesPtr names, alternative_names(options));
   X509Ptr x509 = new_certificate(random);
   X509* x = x509.get();
@@ -209,7 +206,10 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
     add_extension(x, NID_authority_key_identifier, "keyid", issuer);
   }
   if (sk_GENERAL_NAME_num(names.get()) > 0) {
-    ensure_openssl(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
+    // Without a subject, the extension must be critical (RFC 5280, section 4.2.1.6).
+    const int critical = X509_NAME_entry_count(X509_get_subject_name(x)) == 0 ? 1 : 0;
+    ensure_openssl(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), critical, 0) == 1,
+                   "add names");
   }
   sign_with(x, key_);
   return to_certificate(std::move(x509)).to_pem();

@@ -84,7 +84,7 @@ TEST_CASE("client certificates carry user and groups, however long the node's na
   LeafOptions options;
   options.client = true;
   for (const Subject& subject :
-       {Subject{"admin", {"system:masters"}}, Subject{"u", {"a", "b", "c"}},
+       {Subject{"admin", {"system:masters"}}, Subject{"u", {"a", "b", "c"}}, Subject{"", {"a"}},
         Subject{"system:node:" + std::string(253, 'n'), {"system:nodes"}}}) {
     options.subject = subject;
     const auto pair = authority.issue(clock, random, options);
@@ -94,7 +94,8 @@ TEST_CASE("client certificates carry user and groups, however long the node's na
                           Purpose::client)));
   }
   options.subject = {};
-  CHECK_FALSE(ok(authority.issue(clock, random, options)));
+  options.dns_names = {"a.example"};
+  CHECK(ok(authority.issue(clock, random, options)));
   options.subject = {"x", {}};
   options.ip_addresses = {"not-an-address"};
   CHECK(authority.issue(clock, random, options).error().code == Code::bad_request);
