@@ -28,7 +28,7 @@ class Healthz final : public http::Handler {
   void listen();
   Task<void> stop();
   void record_sync(bool succeeded);
-  // True from the first successful sync on, unless syncs have been failing for a minute.
+  // True, also before the first sync, unless syncs have been failing for a minute.
   bool is_healthy() const;
   void set_node(api::corev1::Node node);
 
@@ -43,7 +43,7 @@ class Healthz final : public http::Handler {
   const char* mode_;
   std::vector<std::unique_ptr<http::Server>> servers_;
   WallTime last_updated_{};
-  TimePoint healthy_until_ = TimePoint::min();
+  TimePoint healthy_until_ = TimePoint::max();
   bool eligible_ = true;
 };
 

@@ -11,8 +11,7 @@ using namespace skiff;
 TEST_CASE("the proxy is unhealthy once its syncs have failed for a minute") {
   test::Loop loop;
   proxy::Healthz health(loop.env, "", 0, "nftables");
-  CHECK_FALSE(health.is_healthy());
-  health.record_sync(true);
+  CHECK(health.is_healthy());
   for (const bool healthy : {true, false}) {
     health.record_sync(false);
     loop.run(40s);
