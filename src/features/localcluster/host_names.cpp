@@ -54,8 +54,9 @@ std::vector<std::pair<Prefix, std::string>> known_destinations() {
 }  // namespace
 
 std::vector<std::string> host_search_domains() {
-  std::vector<std::string> out =
-      sys::parse_resolv_conf(files::read_or_empty("/etc/resolv.conf")).searches;
+  const sys::ResolvConf conf = sys::parse_resolv_conf(files::read_or_empty("/etc/resolv.conf"));
+  std::vector<std::string> out = conf.searches;
+  if (out.empty()) out.push_back(conf.domain);
   for (std::string& domain : out) domain = lower(trim(domain, "."));
   std::erase(out, "");
   return out;

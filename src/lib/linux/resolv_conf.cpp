@@ -38,7 +38,9 @@ ResolvConf parse_resolv_conf(std::string_view text) {
     if (fields[0] == "nameserver") {
       if (netlink::IpAddress::parse(fields[1].substr(0, fields[1].find('%'))))
         conf.servers.push_back(fields[1]);
-    } else if (fields[0] == "search" || fields[0] == "domain") {
+    } else if (fields[0] == "domain") {
+      conf.domain = fields[1];
+    } else if (fields[0] == "search") {
       conf.searches.assign(fields.begin() + 1, fields.end());
       for (std::string& domain : conf.searches) {
         if (domain.ends_with('.')) domain.pop_back();

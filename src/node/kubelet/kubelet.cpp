@@ -230,7 +230,7 @@ class Kubelet::Impl {
 
   std::map<std::string, PluginWatcher::Handler> plugin_handlers() {
     PluginWatcher::Handler storage;
-    storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
+    storage.added = [this](Plugin p) { return drivers_.add(std::move(p)); };
     storage.removed = [this](Plugin p) -> Task<void> {
       const Result<void> done = co_await drivers_.remove(p.name);
       if (!done)

@@ -10,8 +10,8 @@ COMMAND = [sys.executable, ROOT / "tests/support/plugins.py"]
 
 
 class Plugin:
-    def __init__(self, node, kind, *args):
-        """Waits until the plugin has registered."""
+    def __init__(self, node, kind, *args, refused=False):
+        """Waits until the plugin has registered, or was refused."""
         root, self.log = node.data / "kubelet", node.files / f"{kind}.log"
         sandbox.logs.append(self.log)
         wait_for(
@@ -20,7 +20,7 @@ class Plugin:
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([*COMMAND, kind, root, *args], stdout=log, stderr=log)
         registration = wait_for("the registration", lambda: self.calls("registered"))[0]
-        assert kind == "device" or registration["ok"], registration
+        assert kind == "device" or registration["ok"] != refused, registration
 
     def calls(self, name, **wanted):
         calls = [json.loads(line) for line in self.log.read_text().splitlines() if line.startswith("{")]

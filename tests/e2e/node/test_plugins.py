@@ -232,9 +232,11 @@ def test_volume_that_the_driver_has_refused_is_unpublished_only_after_a_timeout(
 
 @pytest.mark.full
 @pytest.mark.isolated
-def test_driver_is_registered_whatever_version_it_names(server, api, tmp_path):
+def test_driver_is_registered_only_with_a_version_1(server, api, tmp_path):
     Plugin(server, "csi", DRIVER, tmp_path).process.kill()
     (tmp_path / "version.fault").touch()
+    Plugin(server, "csi", DRIVER, tmp_path, refused=True).process.kill()
+    (tmp_path / "version.fault").unlink()
     Plugin(server, "csi", DRIVER, tmp_path)
     api.create(csi_driver(volumeLifecycleModes=["Ephemeral"]))
     start_pods(api, pod_with("pod", {"csi": {"driver": DRIVER}}))

@@ -74,6 +74,7 @@ GROUPS = {"runAsGroup": 2000, "supplementalGroups": [3000], "fsGroup": 4000, "fs
 OWNER = {"runAsUser": 7, "fsGroup": 8}
 HAS_LOGGED = {"exec": {"command": ["busybox", "grep", "second", "/v/log"]}, "periodSeconds": 1, "failureThreshold": 60}
 SIDECAR = writer(f"echo second >> /v/log; {IDLE}", "sidecar", restartPolicy="Always", startupProbe=HAS_LOGGED)
+OPTIONAL_KEY = env(A={"fileKeyRef": {"volumeName": "v", "path": "a", "key": "A", "optional": True}})
 # A pod, and a pattern for its whole log.
 SEEN_INSIDE = {
     "command, args and expansion": (
@@ -103,12 +104,8 @@ SEEN_INSIDE = {
         ),
         "from a file",
     ),
-    "env from an optional file that is missing": (
-        pod(
-            "echo ${A-unset}",
-            env(A={"fileKeyRef": {"volumeName": "v", "path": "a", "key": "A", "optional": True}}),
-            EMPTY_DIR,
-        ),
+    "env from an optional key that is missing in its file": (
+        pod("echo ${A-unset}", OPTIONAL_KEY, EMPTY_DIR, initContainers=[writer("touch /v/a")]),
         "unset",
     ),
     "hostname, subdomain, hostAliases": (
@@ -252,6 +249,10 @@ PROBES = {
 ON_42 = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
 # A pod, and a condition that it reaches.
 SEEN_IN_STATUS = {
+    "env from an optional key whose file is missing": (
+        pod("true", OPTIONAL_KEY, EMPTY_DIR),
+        lambda pod: "CreateContainerConfigError" in str(pod["status"]),
+    ),
     "probes by tcp and http": (pod("httpd -f -p 8000 -h /www", PROBES), is_ready),
     "terminationMessagePath": (
         pod("echo bye > /tmp/message", {"terminationMessagePath": "/tmp/message"}),

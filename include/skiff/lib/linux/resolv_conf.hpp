@@ -9,8 +9,9 @@ namespace skiff::sys {
 
 struct ResolvConf {
   std::vector<std::string> servers;   // numeric addresses, possibly with a zone: "fe80::1%eth0"
-  std::vector<std::string> searches;  // from the last line that lists any
+  std::vector<std::string> searches;  // from the last "search" line
   std::vector<std::string> options;   // "ndots:5"
+  std::string domain{};  // the host's search domain if `searches` is empty; pods do not get it
 };
 
 // Never fails: invalid lines are skipped, as resolvers do.

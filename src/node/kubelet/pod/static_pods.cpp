@@ -119,11 +119,10 @@ Task<void> StaticPods::read_manifests() {
   const Manifests previous = std::exchange(manifests_, {});
   const auto previous_files = std::exchange(files_, {});
   for (auto& [path, pod] : read) {
-    if (pod && manifests_.contains((*pod)->key()))
-      pod = invalid("an earlier file defines the same pod");
     if (pod) {
       files_[path].pod = (*pod)->key();
-      manifests_.emplace(files_[path].pod, std::move(*pod));
+      if (!manifests_.insert_or_assign(files_[path].pod, std::move(*pod)).second)
+        log::warn("kubelet", "a static pod manifest overrides an earlier one", {{"file", path}});
       continue;
     }
     log::warn("kubelet", "invalid static pod manifest", {{"file", path}, {"error", pod.error()}});

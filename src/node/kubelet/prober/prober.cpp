@@ -98,12 +98,12 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
   while (type != ProbeType::startup && !w->health.started && !w->forgotten)
     co_await w->changed.wait();
 
-  // As upstream, failures count from the next multiple of the period. Until then, probes at short,
-  // growing intervals detect a success early.
+  // As upstream, probes begin at the next multiple of the period, but readiness is also probed
+  // earlier. Those probes have short, growing intervals, and their failures do not count.
   const TimePoint first = origin + ((clock.now() - origin) / period + 1) * period;
-  if (type == ProbeType::liveness) co_await clock.sleep_until(first);
+  bool early = type == ProbeType::readiness;
+  if (!early) co_await clock.sleep_until(first);
   Backoff early_delays(20ms, period);
-  bool early = type != ProbeType::liveness;
   std::int64_t successes = 0, failures = 0;  // consecutive
   const auto ended = [&] {
     return w->forgotten ||

@@ -133,11 +133,8 @@ Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeyS
   if (sources->read_file) {
     text = co_await sources->read_file(pod, ref.volume_name(), path);
   }
-  if (!text) {
-    if (ref.optional() && text.error().code == Code::not_found)
-      co_return std::optional<std::string>();
-    co_return invalid("couldn't read env file " + path + ": " + text.error().message);
-  }
+  // As upstream, `optional` applies only to the key.
+  if (!text) co_return invalid("couldn't read env file " + path + ": " + text.error().message);
   SKIFF_CO_TRY(auto value, env_file_value(*text, ref.key()));
   if (value && value->empty()) value.reset();
   if (value || ref.optional()) co_return value;

@@ -1,9 +1,12 @@
 // Registers this node's CSI drivers and publishes them in CSINode and in the Node's topology labels
 // and annotation.
+#include <charconv>
+
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet {
@@ -23,6 +26,23 @@ Document<storagev1::CSINodeDriver> csi_node_entry(const std::string& name,
   if (info.max_volumes > 0)
     editor.allocatable().set_count(std::min<std::int64_t>(info.max_volumes, INT32_MAX));
   return entry;
+}
+
+// The highest of the `versions`, such as "v1.2" or "1.0.0-rc", that is 1.x; zeros if none is.
+std::array<std::uint32_t, 3> highest_csi_version(const std::vector<std::string>& versions) {
+  std::array<std::uint32_t, 3> highest{};
+  for (const std::string& version : versions) {
+    std::string_view rest = trim(version);
+    if (rest.starts_with('v')) rest.remove_prefix(1);
+    std::array<std::uint32_t, 3> numbers{};
+    std::size_t count = 0;
+    for (; count < numbers.size(); ++count) {
+      const std::string_view part = next_token(rest, '.');
+      if (std::from_chars(part.begin(), part.end(), numbers[count]).ec != std::errc()) break;
+    }
+    if (count >= 2 && numbers[0] == 1) highest = std::max(highest, numbers);
+  }
+  return highest;
 }
 
 }  // namespace
@@ -75,7 +95,15 @@ Result<std::shared_ptr<CsiDriver>> CsiDrivers::find(const std::string& name) con
   return unavailable("driver name " + name + " not found in the list of registered CSI drivers");
 }
 
-Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
+Task<Result<void>> CsiDrivers::add(Plugin plugin) {
+  const std::string &name = plugin.name, &socket = plugin.endpoint;
+  const auto version = highest_csi_version(plugin.versions);
+  if (version[0] == 0) {
+    co_return invalid(fmt::format("the driver has the CSI versions [{}], but 1.x is required",
+                                  join(plugin.versions, " ")));
+  }
+  if (versions_.contains(name) && versions_.at(name) >= version)
+    co_return invalid("another driver with this name and no lower version is registered");
   const auto driver = std::make_shared<CsiDriver>(env_, name, socket);
   SKIFF_CO_TRY(const CsiNodeInfo info, co_await driver->initialize());
   const Result<void> published = co_await publish(name, info);
@@ -88,6 +116,7 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   }
   drivers_[name] = driver;
   node_infos_[name] = info;
+  versions_[name] = version;
   changed_.notify_all();
   log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
@@ -117,6 +146,7 @@ Task<void> CsiDrivers::retry_publication() {
 Task<Result<void>> CsiDrivers::remove(std::string name) {
   unpublished_.erase(name);
   node_infos_.erase(name);
+  versions_.erase(name);
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
   SKIFF_CO_CHECK(co_await update_csi_node(name, nullptr));

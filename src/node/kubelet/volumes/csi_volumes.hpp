@@ -10,11 +10,13 @@
 // (inline volumes), "CSI Volume Plugins in Kubernetes Design Doc".
 #pragma once
 
+#include <array>
 #include <map>
 #include <set>
 #include <string>
 
 #include "common/object_cache.hpp"
+#include "common/plugin_watcher.hpp"
 #include "skiff/api/client/reconcile.hpp"
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/api/quantity.hpp"
@@ -40,7 +42,8 @@ class CsiDrivers {
   // spawns further tasks in `group`.
   Task<void> run(TaskGroup* group);
   Task<void> update_allocatable(std::string name);
-  Task<Result<void>> add(std::string name, std::string socket);
+  // Refuses a driver without a version 1.x that is higher than that of a registered namesake.
+  Task<Result<void>> add(Plugin plugin);
   Task<Result<void>> remove(std::string name);
   // Makes run() publish all drivers, for a Node that was registered again.
   void publish_again() {
@@ -63,7 +66,8 @@ class CsiDrivers {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
-  std::map<std::string, CsiNodeInfo> node_infos_;   // of `drivers_`
+  std::map<std::string, std::array<std::uint32_t, 3>> versions_;  // of `drivers_`
+  std::map<std::string, CsiNodeInfo> node_infos_;                 // of `drivers_`
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
   bool has_csi_node_ = false;  // as upstream, a node without drivers has one too
   client::Informer informer_;

@@ -20,6 +20,7 @@ TEST_CASE("resolv.conf(5)") {
       "options edns0");
   CHECK(conf.servers == std::vector<std::string>{"192.0.2.1", "2001:db8::1"});
   CHECK(conf.searches == std::vector<std::string>{"a.example", "b.example"});
+  CHECK(conf.domain == "example.org");
   CHECK(conf.options == std::vector<std::string>{"ndots:2", "rotate", "edns0"});
   CHECK(sys::parse_resolv_conf("").servers.empty());
 }

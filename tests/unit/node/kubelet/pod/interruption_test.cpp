@@ -512,7 +512,7 @@ TEST_CASE("a static pod survives a half-written manifest, but not one that stays
   CHECK_FALSE(runs_with(""));
 }
 
-TEST_CASE("the first of two files defines a static pod, but not its UID") {
+TEST_CASE("the last of two files defines a static pod, but not its UID") {
   Node node("{" + app() + "}");
   node.options.static_pods = node.directory.path + "/static";
   std::filesystem::create_directory(node.options.static_pods);
@@ -525,7 +525,7 @@ TEST_CASE("the first of two files defines a static pod, but not its UID") {
   StaticPods pods(node.loop.env, node.api, informer, node.statuses, node.options);
   node.tasks.group.spawn("load", pods.load());
   node.loop.run(1s);
-  CHECK(pods.all().at(0)->labels()["file"] == "s.yaml");
+  CHECK(pods.all().at(0)->labels()["file"] == "s.yaml.bak");
   CHECK(pods.all().at(0)->uid() != "own");
 }
 

@@ -168,6 +168,7 @@ TEST_CASE("a probe's grace period applies only if that probe failed") {
               ", resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]}]}");
     if (row.cause == "startup") node.runtime.exec_exit_code = 1;
     node.start();
+    node.loop.run(11s);
     if (row.cause == "liveness") node.runtime.exec_exit_code = 1;
     Value pod = node.api.find(kPod)->root();
     Value& container = pod.member("spec").member("containers").mutable_items()[0];
@@ -178,6 +179,15 @@ TEST_CASE("a probe's grace period applies only if that probe failed") {
     REQUIRE_FALSE(node.runtime.grace_periods.empty());
     CHECK(node.runtime.grace_periods.front() / 1s == row.expected);
   }
+}
+
+TEST_CASE("a startup probe first runs after one period") {
+  Node node("{containers: [{name: a, " + kDemo + ", startupProbe: {exec: {command: [check]}}}]}");
+  node.start();
+  node.loop.run(9s);
+  CHECK(node.runtime.history == std::vector<std::string>{"run a"});
+  node.loop.run(2s);
+  CHECK(node.container()["started"].as_bool());
 }
 
 TEST_CASE("readiness follows its probe") {

@@ -91,7 +91,7 @@ TEST_CASE("the host's resolv.conf is normalized for pods") {
   const auto from = [](const std::string& text, const char* spec = "{dnsPolicy: Default}") {
     return pod_dns(*builders::typed_pod(spec), Options(), sys::parse_resolv_conf(text)).config;
   };
-  CHECK(from("domain a.example").searches == Strings{"a.example"});
+  CHECK(from("search a.example\ndomain b.example").searches == Strings{"a.example"});
   CHECK(from("search old.example\nsearch .").searches.empty());
   CHECK(from("search a.example. . a.example # comment").searches == Strings{"a.example"});
   CHECK(from("search " + std::string(254, 'x') + " b").searches == Strings{"b"});
