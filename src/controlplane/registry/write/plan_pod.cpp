@@ -42,10 +42,8 @@ void set_true_condition(api::Editor<Pod> pod, std::string_view type, std::string
   api::set_condition(pod.status(), std::move(condition));
 }
 
-Error cannot_bind(const std::string& pod, std::string reason) {
-  Error e = errors::conflict(pods_resource(), pod, reason);
-  e.message = "Operation cannot be fulfilled on pods/binding \"" + pod + "\": " + reason;
-  return e;
+Error cannot_bind(std::string_view pod, std::string_view reason) {
+  return errors::conflict("", "pods/binding", pod, reason);
 }
 
 Error disruption_refused(std::string_view cause, int retry_after_seconds) {
@@ -211,6 +209,7 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   const auto& given = binding.name();
   const std::string name = target.subresource.empty() ? given : target.name;
   if (given != name) return bad_request("name in URL does not match name in Binding object");
+  if (name.empty()) return bad_request("a Binding needs the name of its pod");
   const auto& kind = binding.target().kind();
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});
@@ -224,6 +223,14 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
 }
 
 namespace {
+
+// A pod that was not charged to a budget, because it was pending or not ready, may become ready.
+Continuation::OnChange on_change(const DeleteOptions& options, Pod pod, const Plan& plan) {
+  using enum Continuation::OnChange;
+  if (!options.resource_version.empty()) return fail;
+  const bool charged = !plan.dependencies.puts.empty();
+  return charged || api::is_pod_terminal(pod) || pod.deleting() ? proceed : plan_again;
+}
 
 Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   SKIFF_TRY(const DeleteOptions options,
@@ -242,9 +249,8 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
     // Watchers see the condition before the deletion, which then applies to this very pod.
     SKIFF_CHECK(check_delete_preconditions(deletion, options, api::object_meta(doc)));
     plan.op = put_op(pods_resource(), *plan.replaces, doc);
-    plan.continuation = options;
-    plan.continuation->uid = api::object_meta(doc).uid();
-    plan.continuation->resource_version.clear();
+    plan.continuation = Continuation{options, on_change(options, Pod(doc), plan)};
+    plan.continuation->options.uid = api::object_meta(doc).uid();
   }
   plan.document = std::move(eviction);
   plan.created = true;
