@@ -25,8 +25,8 @@ bool is_required_api(const api::Resource& r) {
                                           "flowcontrol.apiserver.k8s.io",
                                           "rbac.authorization.k8s.io",
                                           "scheduling.k8s.io"};
-  return std::ranges::count(kGroups, r.group) > 0 || r.plural == "servicecidrs" ||
-         r.plural == "ipaddresses";
+  return std::ranges::count(kGroups, r.group) > 0 || r.is("networking.k8s.io", "servicecidrs") ||
+         r.is("networking.k8s.io", "ipaddresses");
 }
 
 bool is_switched_off(const RuntimeConfig& config, const api::Resource& r) {

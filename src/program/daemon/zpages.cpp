@@ -115,7 +115,7 @@ http::Response ZPages::respond(const http::Request& request) const {
   const auto format = negotiate_zpage(request.headers.get("Accept"), kind);
   if (!format) return zpage_error(406, "NotAcceptable", format.error().message);
   const bool kubelet = component_ == Component::kubelet;
-  const std::string name = kubelet ? "kubelet" : "kube-apiserver";
+  const std::string name = kubelet ? "kubelet" : "apiserver";
   const Value fields = flagz ? flagz_fields(flags_()) : statusz_fields(kubelet, clock_->wall());
   if (format->media_type.empty()) {
     return http::Response::text(

@@ -9,7 +9,8 @@ import tools
 from api import condition
 from clusters import NO_NODE
 from common import run, wait_for
-from manifests import manifest, owned_by
+from extensions import Webhook
+from manifests import busybox_pod, manifest, owned_by
 from nodes import Server
 from sample_apiserver import BASE, GROUP, SCHEMA, VERSION, SampleApiServer
 from x509 import RSA_KEY, new_certificate
@@ -137,6 +138,16 @@ def test_redirects_are_refused(api, harbor):
         api.expect(plain, "GET", path + "/moved")
         api.expect(upgraded, "GET", path + "/moved", headers={"Connection": "Upgrade", "Upgrade": "echo"})
         api.close()
+
+
+def test_logs_can_be_read_from_a_kubelet_that_is_not_trusted(api):
+    kubelet = Webhook(lambda *_: b"a line")
+    status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}
+    status["daemonEndpoints"] = {"kubeletEndpoint": {"Port": kubelet.server_port}}
+    api.create(manifest("Node", "untrusted", status=status), busybox_pod("p", nodeName="untrusted"))
+    api.expect(500, "GET", api.path("pod", "p", subresource="log"))
+    assert api.logs("p", insecureSkipTLSVerifyBackend="true") == "a line"
+    api.expect(500, "GET", api.path("pod", "p", subresource="log"))
 
 
 def test_upgrades_are_proxied(api, harbor):

@@ -34,7 +34,7 @@ def accept(kind, media="application/json", version="v1beta1"):
 def test_flags_have_their_values(api):
     page = api.expect(200, "GET", "/flagz", headers=accept("Flagz"))
     assert (page["kind"], page["apiVersion"]) == ("Flagz", "config.k8s.io/v1beta1")
-    assert page["metadata"]["name"] == "kube-apiserver"
+    assert page["metadata"]["name"] == "apiserver"
     for name, value in {
         "node-name": "one",
         "https-port": "6443",
@@ -57,7 +57,7 @@ def test_flags_show_no_credentials(api):
 
 def test_status_describes_the_process(api):
     started = metric_value(api.text("/metrics"), "process_start_time_seconds")
-    for prefix, name in ("", "kube-apiserver"), (KUBELET, "kubelet"):
+    for prefix, name in ("", "apiserver"), (KUBELET, "kubelet"):
         page = api.expect(200, "GET", prefix + "/statusz", headers=accept("Statusz"))
         assert page["metadata"]["name"] == name and page["binaryVersion"].startswith(KUBERNETES + ".")
         assert datetime.datetime.fromisoformat(page["startTime"]).timestamp() == int(started)

@@ -262,6 +262,10 @@ def test_requests_are_audited(api_server, api, jane):
     assert write["annotations"]["authorization.k8s.io/decision"] == "allow" and "requestObject" not in write
     refusal = event_of(Api.from_kubeconfig(jane).request("DELETE", api.path("configmap", "noted")))
     assert (refusal["user"]["username"], refusal["verb"], refusal["responseStatus"]["code"]) == ("jane", "delete", 403)
+    as_other = event_of(api.impersonating("other").request("GET", "/api/v1/secrets"))
+    assert as_other["authenticationMetadata"] == {"impersonationConstraint": "impersonate:user-info"}
+    unallowed = event_of(Api.from_kubeconfig(jane).impersonating("other").request("GET", "/api/v1/secrets"))
+    assert unallowed["responseStatus"]["code"] == 403 and "decision" not in str(unallowed)
 
 
 def test_the_security_check_passes(api_server, jane):

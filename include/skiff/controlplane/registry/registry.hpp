@@ -100,7 +100,8 @@ struct WriteContext {
   // The server's own first objects, which are written together with their namespaces. Validating
   // admission and the check of the namespace are skipped.
   bool bootstrap = false;
-  bool force = false;  // server-side apply: take ownership of conflicting fields
+  bool deletes_collection = false;  // set by the registry: the request itself names no object
+  bool force = false;               // server-side apply: take ownership of conflicting fields
   FieldValidation field_validation = FieldValidation::ignore;
   // Duplicates found while parsing the body (`duplicate field "spec.paused"`). They cause an error
   // or warning, like unknown fields.

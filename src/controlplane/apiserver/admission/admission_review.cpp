@@ -151,7 +151,7 @@ Value request_document(const api::Resource& matched, const AdmissionRequest& req
   set_kind(out.request_kind(), served, target.subresource);
   set_resource(out.request_resource(), served);
   if (!target.subresource.empty()) out.set_request_sub_resource(target.subresource);
-  if (!request.name().empty()) out.set_name(request.name());
+  if (!request.name().empty() && !request.context->deletes_collection) out.set_name(request.name());
   if (const std::string_view ns = namespace_name_of(request); !ns.empty()) out.set_namespace(ns);
   out.set_operation(operation);
   const Value user = user_info(*request.context->user);

@@ -112,6 +112,10 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
   if (audited.impersonated) {
     append_event_document(fields_, "impersonatedUser", user_info(*audited.impersonated));
   }
+  if (const std::string_view verb = audited.impersonation_constraint; !verb.empty()) {
+    append_event_document(fields_, "authenticationMetadata",
+                          Value::object({{"impersonationConstraint", std::string(verb)}}));
+  }
   append_source_addresses(fields_, request);
   const std::string_view agent = bounded(request.headers.get("User-Agent"), kMaxAgent);
   if (!agent.empty()) append_event_field(fields_, "userAgent", agent);
@@ -129,7 +133,7 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
   const std::string now = format_micro_time(audit_.env_.clock->wall());
   append_event_field(fields_, "requestReceivedTimestamp", now);
   emit(AuditStage::request_received);
-  if (audited.user) {
+  if (audited.user && audited.decided) {
     annotations_.emplace("authorization.k8s.io/decision", audited.allowed ? "allow" : "forbid");
     annotations_.emplace("authorization.k8s.io/reason", audited.reason);
   }

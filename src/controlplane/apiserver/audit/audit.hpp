@@ -17,7 +17,9 @@ struct AuditedRequest {
   const RequestInfo* info = nullptr;
   const registry::User* user = nullptr;          // the authenticated user, or null
   const registry::User* impersonated = nullptr;  // null without impersonation
+  std::string_view impersonation_constraint;
   std::string id;
+  bool decided = true;  // false if the request failed before its own authorization
   bool allowed = false;
   std::string reason;      // the authorizer's reason
   bool anonymous = false;  // `user` stands for a client without credentials

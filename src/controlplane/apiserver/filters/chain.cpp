@@ -46,6 +46,8 @@ std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
   audited.user = c.real_user.get();
   if (c.user && c.user != c.real_user) audited.impersonated = c.user.get();
   audited.anonymous = c.real_user == Authenticator::anonymous();
+  audited.impersonation_constraint = c.impersonation_constraint;
+  audited.decided = c.user != nullptr;
   audited.id = c.audit_id;
   audited.allowed = allowed.has_value();
   audited.reason = c.reason;

@@ -82,14 +82,14 @@ bool has_valid_extra_keys(const User& user) {
 
 // Constrained impersonation (KEP-5284) needs two permissions: to make this request while
 // impersonating that type of identity, and to impersonate it.
-bool allows_mode(AccessChecks& checks, const User& real, const std::string& mode,
+bool allows_mode(AccessChecks& checks, const User& real, std::string_view verb,
                  const std::vector<Attributes>& permissions, Attributes request) {
   constexpr std::ptrdiff_t kManyChecks = 4;  // a single one for "*" is then tried first
-  request.verb = "impersonate-on:" + mode + ":" + request.verb;
+  request.verb = fmt::format("impersonate-on{}:{}", verb.substr(verb.find(':')), request.verb);
   if (!checks.allows(real, request)) return false;
   return std::ranges::all_of(permissions, [&](Attributes a) {
     if (a.name.empty()) return false;
-    a.verb = "impersonate:" + mode;
+    a.verb = verb;
     a.group = kGroup;
     if (std::ranges::count(permissions, a.resource, &Attributes::resource) >= kManyChecks) {
       Attributes any = a;
@@ -101,31 +101,38 @@ bool allows_mode(AccessChecks& checks, const User& real, const std::string& mode
   });
 }
 
-bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
-                                      const User& impersonated, std::vector<Attributes> permissions,
-                                      const Attributes& request) {
+// Returns the verb that allows it, or "".
+std::string_view constraint_that_allows(AccessChecks& checks, const User& real,
+                                        const User& impersonated,
+                                        std::vector<Attributes> permissions,
+                                        const Attributes& request) {
+  const auto if_allowed = [&](const User& user, std::string_view verb) {
+    return allows_mode(checks, user, verb, permissions, request) ? verb : "";
+  };
   const bool only_a_name = permissions.size() == 1;
   Attributes& identity = permissions.front();
   if (identity.resource == "serviceaccounts")
-    return only_a_name && allows_mode(checks, real, "serviceaccount", permissions, request);
+    return only_a_name ? if_allowed(real, "impersonate:serviceaccount") : "";
   if (!is_node_user(impersonated.name)) {
-    return !contains(impersonated.groups, "system:masters") && has_valid_extra_keys(impersonated) &&
-           allows_mode(checks, real, "user-info", permissions, request);
+    if (contains(impersonated.groups, "system:masters") || !has_valid_extra_keys(impersonated))
+      return "";
+    return if_allowed(real, "impersonate:user-info");
   }
-  if (!only_a_name) return false;
+  if (!only_a_name) return "";
   const std::string node = impersonated.name.substr(kNode.size());
   identity.resource = "nodes";
-  identity.name = "*";
-  if (runs_on(real, node) &&
-      allows_mode(checks, without_extra_values(real), "associated-node", permissions, request))
-    return true;
+  if (runs_on(real, node)) {
+    identity.name = "*";
+    const auto verb = if_allowed(without_extra_values(real), "impersonate:associated-node");
+    if (!verb.empty()) return verb;
+  }
   identity.name = node;
-  return allows_mode(checks, real, "arbitrary-node", permissions, request);
+  return if_allowed(real, "impersonate:arbitrary-node");
 }
 
 }  // namespace
 
-Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
+Result<UserPtr> impersonate(Context& c, AccessChecks& checks) {
   const UserPtr& real = c.real_user;
   const http::Headers& headers = c.request.headers;
   auto user = std::make_shared<User>();
@@ -141,8 +148,11 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
     return bad_request("requested a group, uid or extra to impersonate without a user");
   }
   const std::vector<Attributes> permissions = required_permissions(*user);
-  if (api::feature_enabled("ConstrainedImpersonation") &&
-      allows_constrained_impersonation(checks, *real, *user, permissions, attributes_of(c))) {
+  if (api::feature_enabled("ConstrainedImpersonation")) {
+    c.impersonation_constraint =
+        constraint_that_allows(checks, *real, *user, permissions, attributes_of(c));
+  }
+  if (!c.impersonation_constraint.empty()) {
     if (is_node_user(user->name)) user->groups = {"system:nodes"};
   } else {
     for (const Attributes& a : permissions) {

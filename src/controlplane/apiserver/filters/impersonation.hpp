@@ -7,7 +7,8 @@
 namespace skiff::apiserver {
 
 // Returns the effective user: the one that the Impersonate-* headers name, or else c.real_user
-// (upstream: WithImpersonation). Fails with forbidden or bad_request.
-Result<UserPtr> impersonate(const Context& c, AccessChecks& checks);
+// (upstream: WithImpersonation). Sets c.impersonation_constraint. Fails with forbidden or
+// bad_request.
+Result<UserPtr> impersonate(Context& c, AccessChecks& checks);
 
 }  // namespace skiff::apiserver

@@ -219,7 +219,9 @@ void Discovery::refresh() {
     const auto priority =
         api_service ? std::pair(api_service->group_priority, api_service->version_priority)
                     : default_priority(*r);
-    find_or_add_version(all, r->group, r->version, priority).resources.push_back(r.get());
+    auto& listed = find_or_add_version(all, r->group, r->version, priority).resources;
+    // As upstream, a built-in group-version, whose kinds come first, lists no custom ones.
+    if (!r->custom || listed.empty() || listed.front()->custom) listed.push_back(r.get());
   }
   for (const ApiServicePtr& remote_service : aggregator_.remotes()) {
     const std::pair priority(remote_service->group_priority, remote_service->version_priority);

@@ -4,6 +4,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/channels.hpp"
+#include "skiff/lib/http/query_flag.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -81,7 +82,9 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
     exchange->respond(std::move(empty));
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(*pod));
+  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, http::is_on(q, "insecureSkipTLSVerifyBackend")
+                                                          ? kubelets_.unverified_for_pod(*pod)
+                                                          : kubelets_.for_pod(*pod));
   const std::string& base = kubelet.url;
   http::Query forwarded;
   for (const std::string_view name : kParameters) {

@@ -240,7 +240,6 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
 
 Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   Context& c = *context;
-  if (!c.info.name.empty()) co_return method_not_allowed();
   SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
   Value doc;
   SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));

@@ -70,6 +70,7 @@ Result<void> check_route(const Context& c) {
   if (!info.subresource.empty() && !resource.subresource(info.subresource))
     return resource.custom ? registry::not_found_error(resource, info.name) : not_found_path();
   if (!resource.custom && !info.rest.empty()) return not_found_path();
+  if (resource.verbs == api::kCreate && !info.name.empty()) return not_found_path();
   if (info.is_watch_path || (!resource.custom && c.request.method == http::Method::head))
     return method_not_allowed();
   if (info.name == "." || info.name == ".." || info.name.find('%') != std::string::npos)

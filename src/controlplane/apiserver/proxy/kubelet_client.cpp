@@ -67,19 +67,23 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   return fmt::format("https://{}:{}", address, kubelet_port(*node));
 }
 
-// A node reports its own address and port, so only the name in the certificate identifies it.
+http::ClientOptions KubeletClient::options_for(const std::string& node_name) const {
+  http::ClientOptions options;
+  options.tls = tls_;
+  // A node reports its own address and port, so only the name in the certificate identifies it.
+  options.tls.server_name = node_name;
+  if (node_name == own_node_) options.connector = own_connector_;
+  // Each read is passed to a connection thread, which charges it to a client that stalls.
+  options.upgraded_read_bytes = 256 * 1024;
+  return options;
+}
+
 Result<KubeletClient::Endpoint> KubeletClient::for_node(const std::string& node_name) const {
   constexpr std::size_t kMaxClients = 512;
   SKIFF_TRY(std::string url, url_for_node(node_name));
   if (!clients_.contains(node_name)) {
     if (clients_.size() >= kMaxClients) clients_.erase(clients_.begin());
-    http::ClientOptions options;
-    options.tls = tls_;
-    options.tls.server_name = node_name;
-    if (node_name == own_node_) options.connector = own_connector_;
-    // Each read is passed to a connection thread, which charges it to a client that stalls.
-    options.upgraded_read_bytes = 256 * 1024;
-    clients_[node_name] = std::make_shared<http::Client>(env_, std::move(options));
+    clients_[node_name] = std::make_shared<http::Client>(env_, options_for(node_name));
   }
   return Endpoint{std::move(url), clients_[node_name]};
 }
@@ -100,6 +104,14 @@ Result<KubeletClient::Endpoint> KubeletClient::for_pod(Pod pod) const {
     return Error{Code::bad_request, "pod " + pod.name() + " does not have a host assigned"};
   }
   return for_node(node);
+}
+
+Result<KubeletClient::Endpoint> KubeletClient::unverified_for_pod(Pod pod) const {
+  SKIFF_TRY(Endpoint endpoint, for_pod(pod));
+  http::ClientOptions options = options_for(pod.spec().node_name());
+  options.tls.insecure_skip_verify = true;
+  endpoint.client = std::make_shared<http::Client>(env_, std::move(options));
+  return endpoint;
 }
 
 }  // namespace skiff::apiserver

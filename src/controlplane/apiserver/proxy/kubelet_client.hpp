@@ -44,6 +44,8 @@ class KubeletClient {
   // Fail with unavailable unless enabled().
   Result<Endpoint> for_node(const std::string& node_name) const;
   Result<Endpoint> for_pod(api::corev1::Pod pod) const;
+  // For insecureSkipTLSVerifyBackend: the same, but the kubelet's certificate is not checked.
+  Result<Endpoint> unverified_for_pod(api::corev1::Pod pod) const;
   bool enabled() const noexcept { return !isolated_ && !tls_.ca_pem.empty(); }
   bool isolated() const noexcept { return isolated_; }  // see Options::isolated
   void set_tls(http::TlsClientOptions tls);
@@ -54,6 +56,7 @@ class KubeletClient {
   }
 
  private:
+  http::ClientOptions options_for(const std::string& node_name) const;
   Result<std::string> url_for_node(const std::string& node_name) const;
 
   Env env_;

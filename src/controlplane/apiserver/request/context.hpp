@@ -28,9 +28,10 @@ struct Context {
   const Route* route = nullptr;  // null for other paths
   // The result of route->attributes, kept so that the route can serve what was authorized.
   std::unique_ptr<const Attributes> route_attributes;
-  UserPtr user;        // the effective user
-  UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
-  std::string reason;  // the authorizer's reason for its decision, if any
+  UserPtr user;       // the effective user
+  UserPtr real_user;  // the authenticated user; differs only with Impersonate-User
+  std::string_view impersonation_constraint;  // the verb that allowed a constrained impersonation
+  std::string reason;                         // the authorizer's reason for its decision, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow_schema;  // null: it is not classified
   // Set if the request was authorized without a read barrier: see registry::WriteContext.

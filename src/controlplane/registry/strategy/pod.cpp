@@ -173,7 +173,9 @@ Result<void> on_create(Call& call, Value& doc) {
 }
 
 void on_status(Call&, Value& doc, const Value& old) {
-  edit_metadata(doc).set_owner_references(if_set(api::object_meta(old).owner_references()));
+  edit_metadata(doc)
+      .set_owner_references(if_set(api::object_meta(old).owner_references()))
+      .set_deletion_timestamp(api::omit_empty(api::object_meta(old).deletion_timestamp()));
   const auto status = api::edit<Pod>(doc).status();
   const auto& qos = Pod(old).status().qos_class();
   if (status.view().qos_class().empty() && !qos.empty()) status.set_qos_class(qos);

@@ -186,6 +186,7 @@ void deployment_status(Call&, Value& doc, const Value& old) {
 Result<void> check_priority_class_delete(Call& call, const Value& doc) {
   const auto& name = api::object_meta(doc).name();
   if (name != "system-node-critical" && name != "system-cluster-critical") return {};
+  if (call.context.deletes_collection) return {};  // as upstream; test suites clean up this way
   return errors::forbidden(call.resource, name,
                            "this is a system priority class and cannot be deleted");
 }

@@ -113,6 +113,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
   if (!target.resource->allows(api::kDeleteCollection)) {
     co_return errors::method_not_allowed(*target.resource, "deletecollection");
   }
+  context.deletes_collection = true;
   warn_of_orphans(*target.resource, options, context);
   SKIFF_CO_CHECK(check_quorum(*core));
   SKIFF_CO_CHECK(co_await core->barrier.wait());

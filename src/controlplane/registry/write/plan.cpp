@@ -50,7 +50,8 @@ Error bad_patch(const Write& patch, const Value& doc, const std::string& reason)
 Result<void> report_strict_errors(const Target& target, const Value& doc,
                                   std::vector<std::string> problems, const WriteContext& context,
                                   const Write* patch) {
-  problems.insert(problems.end(), context.duplicate_fields.begin(), context.duplicate_fields.end());
+  problems.insert(problems.begin(), context.duplicate_fields.begin(),
+                  context.duplicate_fields.end());
   if (problems.empty() || context.field_validation == FieldValidation::ignore) return {};
   if (context.field_validation == FieldValidation::warn) {
     if (context.warnings) {
@@ -74,6 +75,10 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
     const Value& given = doc[field];
     const auto& text = given.as_string();
     if (text == expected) continue;
+    if (expected == "v1" && text == "/v1" && !target.resource->custom) {
+      doc.set(field, expected);  // the core group has an empty name
+      continue;
+    }
     if (merged && !ignored && !required && text.empty() && expected == api_version)
       return bad_request("a patch must not remove apiVersion");
     if (required && expected == kind && !text.empty() && (merged || !patch)) {

@@ -174,6 +174,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   const Target& target = write.target;
   const Core& core = call.core;
   const ItemPtr& account = plan.replaces;
+  if (!account) return errors::not_found(*target.resource, target.name);  // after admission
   const TokenRequest request(plan.document);
   ServiceAccountClaims claims;
   claims.ns = target.ns;
@@ -205,7 +206,6 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
 Result<void> draft_token(Core& core, Write& write, Plan& plan) {
   const Target& target = write.target;
   plan.replaces = core.find("", "serviceaccounts", target.ns, target.name);
-  if (!plan.replaces) return errors::not_found(*target.resource, target.name);
   if (!core.options.tokens) {
     return Error{Code::not_found, "the server could not find the requested resource"};
   }
