@@ -4,14 +4,15 @@
 #include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/certificates.hpp"
+#include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
 namespace {
 
-bool has_pem_block(std::string_view encoded, const std::string& type) {
+std::vector<PemBlock> pem_blocks_in(std::string_view encoded) {
   const auto text = base64_decode(encoded);
-  return text && text->find("-----BEGIN " + type + "-----") != std::string::npos;
+  return text ? decode_pem(*text) : std::vector<PemBlock>();
 }
 
 bool is_signer_name(std::string_view name) {
@@ -28,7 +29,8 @@ void check_signing_request(const Subject& s) {
   const auto spec = certificatesv1::CertificateSigningRequest(s.doc).spec();
   if (spec.usages().empty()) s.errors.required("spec.usages");
   check_unique(s.errors, "spec.usages", spec.usages());
-  if (!has_pem_block(spec.request(), "CERTIFICATE REQUEST"))
+  const auto request = pem_blocks_in(spec.request());
+  if (request.empty() || request[0].label != "CERTIFICATE REQUEST")
     s.errors.invalid("spec.request", as_encoded(spec, spec.request()),
                      "PEM block type must be CERTIFICATE REQUEST");
   if (spec.has_expiration_seconds() && spec.expiration_seconds() < 600)
@@ -74,9 +76,10 @@ void check_signing_request_status(const Subject& s) {
   if (!old.certificate().empty())
     return s.errors.forbidden("status.certificate",
                               "updates may not modify existing certificate content");
-  if (!has_pem_block(status.certificate(), "CERTIFICATE"))
+  const auto chain = pem_blocks_in(status.certificate());
+  if (chain.empty() || !std::ranges::all_of(chain, &PemBlock::is_certificate))
     s.errors.invalid("status.certificate", "<certificate data>",
-                     "must contain at least one CERTIFICATE PEM block");
+                     "must contain at least one CERTIFICATE PEM block, and no others");
 }
 
 void check_trust_bundle(const Subject& s) {

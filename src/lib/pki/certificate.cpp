@@ -5,6 +5,7 @@
 #include <openssl/pem.h>
 
 #include "openssl.hpp"
+#include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/pki/subject_uid.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
 #include "x509.hpp"
@@ -18,12 +19,13 @@ bool is_readable(const X509Ptr& x509) { return x509 && X509_get0_pubkey(x509.get
 // Up to `limit` certificates in `pem`, in order; nothing after the last readable one.
 std::vector<X509Ptr> read_all(std::string_view pem, std::size_t limit = SIZE_MAX) {
   init_openssl();
-  const BioPtr bio = memory_bio(pem);
   std::vector<X509Ptr> all;
-  while (all.size() < limit) {
-    X509Ptr x(PEM_read_bio_X509(bio.get(), nullptr, no_pass_phrase, nullptr));
+  for (const PemBlock& block : decode_pem(pem)) {
+    if (!block.is_certificate()) continue;
+    auto x = decode_der<X509Ptr>(d2i_X509, block.bytes);
     if (!is_readable(x)) break;
     all.push_back(std::move(x));
+    if (all.size() == limit) break;
   }
   ERR_clear_error();
   return all;
@@ -116,7 +118,7 @@ Result<std::vector<Certificate>> Certificate::all_from_pem(std::string_view pem)
   std::vector<Certificate> out;
   for (X509Ptr& x509 : read_all(pem)) out.push_back(to_certificate(std::move(x509)));
   if (out.empty()) return no_certificate("the input");
-  if (out.size() != pem_blocks(pem).size()) {
+  if (out.size() != count_pem_starts(pem)) {
     return Error{Code::invalid, "the input contains a PEM block that is not a valid certificate"};
   }
   return out;
@@ -206,9 +208,10 @@ WallTime Certificate::renew_at() const {
 
 Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {
   init_openssl();
-  const BioPtr bio = memory_bio(pem);
-  const RequestPtr request(PEM_read_bio_X509_REQ(bio.get(), nullptr, no_pass_phrase, nullptr));
-  ERR_clear_error();
+  const std::vector<PemBlock> blocks = decode_pem(pem);
+  RequestPtr request;
+  if (!blocks.empty() && blocks[0].label == "CERTIFICATE REQUEST")
+    request = decode_der<RequestPtr>(d2i_X509_REQ, blocks[0].bytes);
   if (!request) return Error{Code::invalid, "not a PEM certificate signing request"};
   PkeyPtr key(X509_REQ_get_pubkey(request.get()));
   const bool signed_by_itself = key && X509_REQ_verify(request.get(), key.get()) == 1;

@@ -8,6 +8,7 @@
 #include <openssl/ssl.h>
 
 #include "openssl.hpp"
+#include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::pki {
@@ -45,6 +46,27 @@ Result<void> check_halves_match(EVP_PKEY* key) {
   return invalid("the key is damaged: its private and public parts do not match");
 }
 
+Result<PrivateKey> checked_private_key(PkeyPtr key) {
+  SKIFF_CHECK(check_key_type(key.get()));
+  SKIFF_CHECK(check_halves_match(key.get()));
+  return PrivateKey(std::make_shared<const PrivateKey::Impl>(PrivateKey::Impl{std::move(key)}));
+}
+
+// Null unless the block starts with a key in PKCS #8, SEC 1 or PKCS #1. Go ignores what follows.
+PkeyPtr private_key_in(const PemBlock& block) {
+  const unsigned char* in = octets(block.bytes);
+  PkeyPtr key(d2i_AutoPrivateKey(nullptr, &in, static_cast<long>(block.bytes.size())));
+  ERR_clear_error();
+  return key;
+}
+
+// Null unless the block holds a certificate or a SubjectPublicKeyInfo.
+PkeyPtr public_key_in(const PemBlock& block) {
+  if (const auto certificate = Certificate::from_der(block.bytes))
+    return PkeyPtr(X509_get_pubkey(certificate->impl().x509.get()));
+  return decode_der<PkeyPtr>(d2i_PUBKEY, block.bytes);
+}
+
 }  // namespace
 
 void init_openssl() {
@@ -61,12 +83,6 @@ void ensure_openssl(bool ok, const char* what) {
   SKIFF_ENSURE(false, "unexpected OpenSSL failure");
 }
 
-BioPtr memory_bio(std::string_view text) {
-  BioPtr bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
-  ensure_openssl(bio != nullptr, "allocate");
-  return bio;
-}
-
 BioPtr memory_bio() {
   BioPtr bio(BIO_new(BIO_s_mem()));
   ensure_openssl(bio != nullptr, "allocate");
@@ -79,15 +95,11 @@ std::string text_of(BIO* bio) {
   return {data, static_cast<std::size_t>(size)};
 }
 
-std::vector<std::string_view> pem_blocks(std::string_view pem) {
+std::size_t count_pem_starts(std::string_view pem) {
   constexpr std::string_view kBegin = "-----BEGIN";
-  std::vector<std::string_view> out;
-  for (std::size_t at = pem.find(kBegin); at != std::string_view::npos;) {
-    const std::size_t next = pem.find(kBegin, at + 1);
-    out.push_back(pem.substr(at, next - at));
-    at = next;
-  }
-  return out;
+  std::size_t count = 0;
+  for (std::size_t at = pem.find(kBegin); at != pem.npos; at = pem.find(kBegin, at + 1)) ++count;
+  return count;
 }
 
 std::size_t coordinate_size(const EVP_PKEY* key) {
@@ -110,8 +122,6 @@ std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t siz
                  "read a public key");
   return bytes;
 }
-
-int no_pass_phrase(char* /*buffer*/, int /*size*/, int /*writing*/, void* /*arg*/) { return -1; }
 
 PrivateKey PrivateKey::generate(Random& random) {
   init_openssl();
@@ -154,13 +164,11 @@ PrivateKey PrivateKey::generate(Random& random) {
 
 Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
   init_openssl();
-  const BioPtr bio = memory_bio(pem);
-  PkeyPtr key(PEM_read_bio_PrivateKey(bio.get(), nullptr, no_pass_phrase, nullptr));
-  ERR_clear_error();
-  if (!key) return Error{Code::invalid, "not an unencrypted PEM private key"};
-  SKIFF_CHECK(check_key_type(key.get()));
-  SKIFF_CHECK(check_halves_match(key.get()));
-  return PrivateKey(std::make_shared<const Impl>(Impl{std::move(key)}));
+  for (const PemBlock& block : decode_pem(pem)) {
+    if (!block.is_private_key()) continue;
+    if (auto key = private_key_in(block)) return checked_private_key(std::move(key));
+  }
+  return Error{Code::invalid, "not an unencrypted PEM private key"};
 }
 
 // SEC 1 for ECDSA and PKCS #1 for RSA, as kubeadm and k3s write them. The fabric8 Java client takes
@@ -183,29 +191,28 @@ PublicKey PrivateKey::public_key() const {
 
 Result<PublicKey> PublicKey::from_pem(std::string_view pem) {
   init_openssl();
-  PkeyPtr key;
-  if (pem.find("CERTIFICATE-----") != std::string_view::npos) {
-    SKIFF_TRY(const Certificate certificate, Certificate::from_pem(pem));
-    key.reset(X509_get_pubkey(certificate.impl().x509.get()));
-  } else {
-    const BioPtr bio = memory_bio(pem);
-    key.reset(PEM_read_bio_PUBKEY(bio.get(), nullptr, no_pass_phrase, nullptr));
+  for (const PemBlock& block : decode_pem(pem)) {
+    if (PkeyPtr key = public_key_in(block)) return to_public_key(std::move(key));
   }
-  ERR_clear_error();
-  if (!key) return Error{Code::invalid, "not a PEM public key or certificate"};
-  return to_public_key(std::move(key));
+  return Error{Code::invalid, "not a PEM public key or certificate"};
 }
 
+// As in client-go, the content of a block counts, and not its label.
 Result<std::vector<PublicKey>> PublicKey::all_from_pem(std::string_view pem) {
+  init_openssl();
+  const Error unreadable{Code::invalid, "a PEM block is not a valid key or certificate"};
+  const std::vector<PemBlock> blocks = decode_pem(pem);
+  if (blocks.size() != count_pem_starts(pem)) return unreadable;
   std::vector<PublicKey> out;
-  for (const std::string_view block : pem_blocks(pem)) {
-    if (block.find("PRIVATE KEY-----") != std::string_view::npos) {
-      SKIFF_TRY(const PrivateKey key, PrivateKey::from_pem(block));
-      out.push_back(key.public_key());
-    } else if (!block.starts_with("-----BEGIN EC PARAMETERS")) {  // openssl ecparam writes them
-      SKIFF_TRY(PublicKey key, from_pem(block));
-      SKIFF_CHECK(check_key_type(key.impl().key.get()));
-      out.push_back(std::move(key));
+  for (const PemBlock& block : blocks) {
+    if (PkeyPtr key = public_key_in(block)) {
+      SKIFF_CHECK(check_key_type(key.get()));
+      out.push_back(to_public_key(std::move(key)));
+    } else if (auto secret = private_key_in(block)) {
+      SKIFF_TRY(const PrivateKey checked, checked_private_key(std::move(secret)));
+      out.push_back(checked.public_key());
+    } else if (block.label != "EC PARAMETERS") {  // openssl ecparam writes them
+      return unreadable;
     }
   }
   if (out.empty()) return Error{Code::invalid, "no PEM key found"};

@@ -49,17 +49,14 @@ struct Certificate::Impl {
 void init_openssl();
 // Throws, like SKIFF_ENSURE, on an OpenSSL failure that cannot be caused by external input.
 void ensure_openssl(bool ok, const char* what);
-BioPtr memory_bio(std::string_view text);  // to read from
-BioPtr memory_bio();                       // to write to
+BioPtr memory_bio();  // to write to
 std::string text_of(BIO* bio);
-// Splits `pem` before each "-----BEGIN"; text before the first is dropped.
-std::vector<std::string_view> pem_blocks(std::string_view pem);
+// How many blocks start in `pem`, including damaged ones, which decode_pem() skips.
+std::size_t count_pem_starts(std::string_view pem);
 // The size in bytes of a coordinate on the key's curve; 0 unless that is P-256, P-384 or P-521.
 std::size_t coordinate_size(const EVP_PKEY* key);
 // A parameter of `key` as big-endian bytes, padded to `size` unless that is 0.
 std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size = 0);
-// A PEM password callback that fails, so that OpenSSL does not prompt on the terminal.
-int no_pass_phrase(char* buffer, int size, int writing, void* arg);
 
 inline const unsigned char* octets(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
@@ -67,6 +64,15 @@ inline const unsigned char* octets(std::string_view text) {
 
 inline unsigned char* writable_octets(std::string& text) {
   return reinterpret_cast<unsigned char*>(text.data());
+}
+
+// `decode` is a d2i function. Null if it fails, or if data follows the object.
+template <class Pointer, class T>
+Pointer decode_der(T* (*decode)(T**, const unsigned char**, long), std::string_view der) {
+  const unsigned char* in = octets(der);
+  Pointer out(decode(nullptr, &in, static_cast<long>(der.size())));
+  ERR_clear_error();
+  return in == octets(der) + der.size() ? std::move(out) : nullptr;
 }
 
 // `encode` is the i2d function for the type of `object`.

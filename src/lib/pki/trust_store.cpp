@@ -5,6 +5,7 @@
 
 #include "parsed_certificate.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -21,29 +22,6 @@ constexpr const char* kSystemBundles[] = {
     "/etc/ssl/cert.pem",
 };
 constexpr const char* kSystemDirectories = "/etc/ssl/certs:/etc/pki/tls/certs";
-
-// The content of the complete CERTIFICATE blocks without headers. OpenSSL's reader accepts other
-// labels too, and loses the block that follows a truncated one.
-std::vector<std::string> certificate_blocks(std::string_view pem) {
-  std::vector<std::string> out;
-  std::optional<std::string> encoded;  // within a block
-  while (!pem.empty()) {
-    const bool terminated = pem.find('\n') != std::string_view::npos;
-    std::string_view line = next_token(pem, '\n');
-    if (terminated && line.ends_with('\r')) line.remove_suffix(1);
-    line = line.substr(0, line.find_last_not_of(" \t") + 1);
-    if (line == "-----BEGIN CERTIFICATE-----") {
-      encoded.emplace();
-    } else if (encoded && line == "-----END CERTIFICATE-----") {
-      std::erase_if(*encoded, [](char c) { return c == ' ' || c == '\t'; });
-      if (auto der = base64_decode(*encoded)) out.push_back(std::move(*der));
-      encoded.reset();
-    } else if (encoded) {
-      *encoded += line;
-    }
-  }
-  return out;
-}
 
 std::string variable_or(const char* name, const char* fallback) {
   const char* value = std::getenv(name);
@@ -68,8 +46,9 @@ Result<void> TrustStore::add_pem(std::string_view pem, IfInvalid if_invalid) {
   init_openssl();
   Result<void> outcome =
       invalid("expected a PEM block that starts with -----BEGIN CERTIFICATE-----");
-  for (const std::string& der : certificate_blocks(pem)) {
-    const Result<void> added = add_der(der);
+  for (const PemBlock& block : decode_pem(pem)) {
+    if (!block.is_certificate()) continue;
+    const Result<void> added = add_der(block.bytes);
     const bool fatal = !added && if_invalid == IfInvalid::fail;
     if (!outcome || fatal) outcome = added;
     if (fatal) break;

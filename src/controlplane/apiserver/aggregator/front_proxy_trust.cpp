@@ -2,6 +2,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/storage/store/watches.hpp"
 
@@ -12,17 +13,15 @@ using api::Value;
 
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "extension-apiserver-authentication";
-constexpr std::string_view kPemBegin = "-----BEGIN CERTIFICATE-----";
 
 // The unexpired certificates of both PEM bundles, each once and in canonical form. Merging `own`
 // into the result must change nothing, because every write triggers another merge.
 std::string merge_bundles(std::string_view published, std::string_view own, WallTime now) {
   std::string out;
   for (const std::string_view bundle : {published, own}) {
-    for (std::size_t at = bundle.find(kPemBegin); at != std::string_view::npos;) {
-      const std::size_t next = bundle.find(kPemBegin, at + 1);
-      const auto certificate = pki::Certificate::from_pem(bundle.substr(at, next - at));
-      at = next;
+    for (const PemBlock& block : decode_pem(bundle)) {
+      if (!block.is_certificate()) continue;
+      const auto certificate = pki::Certificate::from_der(block.bytes);
       if (!certificate || certificate->not_after() < now) continue;
       const std::string pem = certificate->to_pem();
       if (out.find(pem) == std::string::npos) out += pem;
