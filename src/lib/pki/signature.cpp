@@ -194,7 +194,7 @@ bool VerificationKey::verifies(std::string_view name, std::string_view message,
                                  impl_->key.get()) == 1;
   if (ok && algorithm->kind == Kind::pss) {
     ok = EVP_PKEY_CTX_set_rsa_padding(key_context, RSA_PKCS1_PSS_PADDING) == 1 &&
-         EVP_PKEY_CTX_set_rsa_pss_saltlen(key_context, RSA_PSS_SALTLEN_DIGEST) == 1;
+         EVP_PKEY_CTX_set_rsa_pss_saltlen(key_context, RSA_PSS_SALTLEN_AUTO) == 1;
   }
   ok = ok && EVP_DigestVerify(context.get(), octets(signature), signature.size(), octets(message),
                               message.size()) == 1;

@@ -198,7 +198,7 @@ Task<Result<AuthenticatedToken>> Access::State::authenticate(std::string token,
   if (const auto* known = cached ? token_cache.find(token, env.clock->now()) : nullptr)
     co_return *known;
   const auto parsed = ParsedToken::parse(token);
-  const std::string issuer = parsed ? parsed->claims["iss"].as_string() : "";
+  const std::string issuer = parsed ? parsed->issuer() : "";
   // An issuer's tokens are valid only for this API server.
   const auto of_server = audiences.match({});
   Result<AuthenticatedToken> out = unauthorized_error;

@@ -14,60 +14,9 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxIssuerDocument = 1U << 20U;
-constexpr std::size_t kMaxToken = 64U << 10U;
-constexpr std::int64_t kNotBeforeLeeway = 300;  // seconds that a token may be from the future
 constexpr std::string_view kDiscovery = "/.well-known/openid-configuration";
 
-Result<pki::VerificationKey> key_of(const Value& key) {
-  const auto number = [&](const char* field) { return base64url_decode(key[field].as_string()); };
-  if (key["kty"].as_string() == "RSA") {
-    SKIFF_TRY(const std::string n, number("n"));
-    SKIFF_TRY(const std::string e, number("e"));
-    return pki::VerificationKey::rsa(n, e);
-  }
-  if (key["kty"].as_string() == "EC") {
-    SKIFF_TRY(const std::string x, number("x"));
-    SKIFF_TRY(const std::string y, number("y"));
-    return pki::VerificationKey::ec(key["crv"].as_string(), x, y);
-  }
-  return invalid("unsupported key type");
-}
-
-Result<Value> decode_part(std::string_view text) {
-  SKIFF_TRY(const std::string json, base64url_decode(text));
-  return api::parse_json(json, {.max_bytes = kMaxToken, .max_depth = 32});
-}
-
 }  // namespace
-
-Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
-  SKIFF_TRY(const Value document, api::parse_json(json, {.max_bytes = kMaxIssuerDocument}));
-  if (!document["keys"].is_array()) return bad_request("not a JSON Web Key Set");
-  std::vector<JsonWebKey> out;
-  for (const Value& one : document["keys"].items()) {
-    const auto& use = one["use"].as_string();
-    if (!use.empty() && use != "sig") continue;
-    auto key = key_of(one);
-    if (!key) continue;
-    out.push_back({one["kid"].as_string(), one["alg"].as_string(), std::move(*key)});
-  }
-  return out;
-}
-
-Result<ParsedToken> ParsedToken::parse(std::string_view token) {
-  const std::size_t first = token.find('.');
-  const std::size_t last = token.rfind('.');
-  const bool has_three_parts = first != std::string_view::npos && first != last &&
-                               token.find('.', first + 1) == last && token.size() <= kMaxToken;
-  if (!has_three_parts) return oidc_error("not a signed JSON Web Token");
-  ParsedToken out;
-  SKIFF_TRY(out.header, decode_part(token.substr(0, first)));
-  SKIFF_TRY(out.claims, decode_part(token.substr(first + 1, last - first - 1)));
-  SKIFF_TRY(out.signature, base64url_decode(token.substr(last + 1)));
-  out.message = token.substr(0, last);
-  if (!out.header.is_object() || !out.claims.is_object()) return oidc_error("malformed token");
-  return out;
-}
 
 Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& document,
                                                    std::vector<std::string> algorithms) {
@@ -103,45 +52,13 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   return out;
 }
 
-// The token's alg header must name an allowed algorithm that matches the key type.
-bool JwtIssuer::signed_by_known_key(const ParsedToken& token) const {
-  const auto& algorithm = token.header["alg"].as_string();
-  const auto& id = token.header["kid"].as_string();
-  if (std::find(algorithms_.begin(), algorithms_.end(), algorithm) == algorithms_.end()) {
-    return false;
-  }
-  return std::any_of(keys_.begin(), keys_.end(), [&](const JsonWebKey& k) {
-    if (!id.empty() && !k.id.empty() && id != k.id) return false;
-    if (!k.algorithm.empty() && k.algorithm != algorithm) return false;
-    return k.key.verifies(algorithm, token.message, token.signature);
-  });
-}
-
-Result<void> JwtIssuer::check_claims(const Value& claims) const {
-  const auto now =
-      std::chrono::duration_cast<std::chrono::seconds>(env_.clock->wall().time_since_epoch());
-  const double seconds = static_cast<double>(now.count());
-  if (claims["exp"].as_double() <= seconds) return oidc_error("verify token: token is expired");
-  if (claims["nbf"].as_double() > seconds + kNotBeforeLeeway) {
-    return oidc_error("verify token: the token is not valid yet");
-  }
-  const Value& aud = claims["aud"];
-  const auto is_for = [&](const std::string& wanted) {
-    if (aud.is_string()) return aud.as_string() == wanted;
-    const auto all = aud.items();
-    return std::any_of(all.begin(), all.end(),
-                       [&](const Value& a) { return a.is_string() && a.as_string() == wanted; });
-  };
-  if (std::any_of(audiences_.begin(), audiences_.end(), is_for)) return {};
-  return oidc_error("verify token: the token is for another audience");
-}
-
 Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
   SKIFF_CO_TRY(const ParsedToken token, ParsedToken::parse(text));
-  SKIFF_CO_CHECK(check_claims(token.claims));  // cheap, and avoids a needless key refresh
-  if (!signed_by_known_key(token)) {
+  // This is cheap, and avoids a needless key refresh.
+  SKIFF_CO_CHECK(token.check_claims(audiences_, env_.clock->wall()));
+  if (!token.is_signed_by(keys_, algorithms_)) {
     co_await refresh();
-    if (!signed_by_known_key(token)) {
+    if (!token.is_signed_by(keys_, algorithms_)) {
       co_return oidc_error("verify token: failed to verify signature");
     }
   }

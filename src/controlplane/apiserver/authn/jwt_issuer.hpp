@@ -19,20 +19,28 @@ namespace skiff::apiserver {
 
 // A signature verification key of a JSON Web Key Set (RFC 7517).
 struct JsonWebKey {
-  std::string id;         // kid; may be empty
-  std::string algorithm;  // alg; may be empty: any that fits the key
+  std::string id;  // kid; may be empty
   pki::VerificationKey key;
 };
-// Skips keys of unknown types. Fails with bad_request if the input is not a key set.
+// Skips keys of unknown types, and those for encryption. Fails with bad_request if the input is not
+// a key set.
 Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json);
 
-// The three parts of a token, decoded but not verified.
+// The three parts of a token, decoded but not verified. The rules are those of go-oidc and go-jose.
 struct ParsedToken {
   api::Value header;
   api::Value claims;
   std::string signature;
   std::string_view message;  // signed part; points into the token
   static Result<ParsedToken> parse(std::string_view token);
+
+  std::string issuer() const;
+  // Checks the types of the registered claims, the times and the audience. Fails with unauthorized.
+  Result<void> check_claims(const std::vector<std::string>& audiences, WallTime now) const;
+  // Whether the header is valid, and one of the keys verifies the signature with one of the
+  // algorithms.
+  bool is_signed_by(const std::vector<JsonWebKey>& keys,
+                    const std::vector<std::string>& algorithms) const;
 };
 
 // The claim validation and mapping rules of one `jwt` entry in an AuthenticationConfiguration.
@@ -89,8 +97,6 @@ class JwtIssuer {
  private:
   JwtIssuer(Env env, ClaimRules rules)
       : env_(env), rules_(std::move(rules)), fetched_(env.executor) {}
-  bool signed_by_known_key(const ParsedToken& token) const;
-  Result<void> check_claims(const api::Value& claims) const;
   Task<void> refresh();
   Task<Result<void>> fetch();
   Task<Result<api::Value>> get(std::string url);
