@@ -77,6 +77,7 @@ Fields& Fields::operator()(std::uint32_t number, std::vector<std::int64_t>& inte
     protozero::pbf_writer(*out_).add_packed_int64(number, integers.begin(), integers.end());
   for (const auto& token : tokens_) {
     if (token.number != number) continue;
+    if (token.wire == Wire::group) fail(number, "must be a list of integers");
     if (token.wire != Wire::bytes) integers.push_back(static_cast<std::int64_t>(token.integer));
     for (ProtobufReader packed(token.bytes); input_->status && !packed.done();) {
       if (const auto integer = packed.varint()) {

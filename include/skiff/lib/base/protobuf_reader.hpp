@@ -12,7 +12,8 @@ namespace skiff {
 // Errors are bad_request; the reader must not be used after one.
 class ProtobufReader {
  public:
-  enum class Wire : std::uint8_t { varint = 0, fixed64 = 1, bytes = 2, fixed32 = 5 };
+  // The content of a group is skipped.
+  enum class Wire : std::uint8_t { varint = 0, fixed64 = 1, bytes = 2, group = 3, fixed32 = 5 };
   struct Token {
     std::uint32_t number = 0;
     Wire wire = Wire::varint;

@@ -5,6 +5,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/api/quantity.hpp"
 #include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/protobuf_reader.hpp"
@@ -28,27 +29,38 @@ using Reader = ProtobufReader;
 using Token = Reader::Token;
 using Wire = Reader::Wire;
 
-// The last field `number` of a small message; an absent one reads as zero.
-Result<Token> member(std::string_view message, std::uint32_t number) {
-  Reader reader(message);
-  Token found;
-  while (!reader.done()) {
+Error wrong_type(std::string_view field) {
+  return malformed("field " + std::string(field) + " has a wrong type");
+}
+
+// Reads the fields 1 to N of a small message, which have these wire types. Of each, the last one
+// counts. An absent one has the number 0.
+template <Wire... kWires>
+Result<std::array<Token, sizeof...(kWires)>> members(std::string_view message) {
+  constexpr Wire kExpected[] = {kWires...};
+  std::array<Token, sizeof...(kWires)> found;
+  for (Reader reader(message); !reader.done();) {
     SKIFF_TRY(const Token t, reader.next());
-    if (t.number == number) found = t;
+    if (t.number > found.size()) continue;
+    if (t.wire != kExpected[t.number - 1]) return wrong_type(fmt::format("{}", t.number));
+    found[t.number - 1] = t;
   }
   return found;
 }
 
+constexpr auto one_string = members<Wire::bytes>;
+constexpr auto two_strings = members<Wire::bytes, Wire::bytes>;
+
+// A Time ignores its nanoseconds.
 Result<Value> timestamp(std::string_view message, bool micro) {
   if (message.empty()) return Value();
-  SKIFF_TRY(const Token seconds, member(message, 1));
-  SKIFF_TRY(const Token nanos, member(message, 2));
-  const auto whole = static_cast<std::int64_t>(seconds.integer);
-  constexpr std::int64_t kYear10000 = 253'402'300'800;
-  if (whole < -62'135'596'800 || whole >= kYear10000) return malformed("a time is out of range");
-  const WallTime at{std::chrono::seconds(whole) +
-                    std::chrono::microseconds(static_cast<std::int64_t>(nanos.integer) / 1000)};
-  return Value(micro ? format_micro_time(at) : format_time(at));
+  SKIFF_TRY(const auto parts, (members<Wire::varint, Wire::varint>(message)));
+  const auto whole = static_cast<std::int64_t>(parts[0].integer);
+  constexpr std::int64_t kYear0 = -62'167'219'200, kYear10000 = 253'402'300'800;
+  if (whole < kYear0 || whole >= kYear10000) return malformed("a time is out of range");
+  const WallTime at{std::chrono::seconds(whole)};
+  const std::chrono::microseconds fraction(static_cast<std::int32_t>(parts[1].integer) / 1000);
+  return Value(micro ? format_micro_time(at + fraction) : format_time(at));
 }
 
 // Objects are stored as JSON, so every client gets what upstream shows in that encoding.
@@ -56,14 +68,21 @@ Value text_value(std::string_view text) {
   return api::is_utf8(text) ? Value(text) : Value(api::replace_invalid_utf8(text));
 }
 
-Result<Value> int_or_string(std::string_view message) {
-  SKIFF_TRY(const Token type, member(message, 1));
-  if (type.integer == 0) {
-    SKIFF_TRY(const Token number, member(message, 2));
-    return Value(static_cast<std::int64_t>(static_cast<std::int32_t>(number.integer)));
-  }
-  SKIFF_TRY(const Token text, member(message, 3));
-  return text_value(text.bytes);
+Result<Value> int_or_string(std::string_view message, Value earlier) {
+  SKIFF_TRY(const auto parts, (members<Wire::varint, Wire::varint, Wire::bytes>(message)));
+  const auto& [type, number, text] = parts;
+  if (type.integer > 1) return malformed("an IntOrString has an unknown type");
+  if (type.number != 0 ? type.integer == 1 : earlier.is_string())
+    return text.number == 0 && earlier.is_string() ? std::move(earlier) : text_value(text.bytes);
+  if (number.number == 0 && earlier.is_int()) return earlier;
+  return Value(static_cast<std::int64_t>(static_cast<std::int32_t>(number.integer)));
+}
+
+Result<Value> quantity(std::string_view message, Value earlier) {
+  SKIFF_TRY(const auto text, one_string(message));
+  if (text[0].number == 0) return earlier.is_null() ? Value("0") : std::move(earlier);
+  if (earlier.is_string()) SKIFF_CHECK(api::Quantity::parse(earlier.as_string()));
+  return text_value(text[0].bytes);
 }
 
 Result<Value> list_in_message(std::string_view message) {
@@ -72,6 +91,7 @@ Result<Value> list_in_message(std::string_view message) {
   while (!reader.done()) {
     SKIFF_TRY(const Token t, reader.next());
     if (t.number != 1) continue;
+    if (t.wire != Wire::bytes) return wrong_type("items");
     out.push_back(text_value(t.bytes));
   }
   return out;
@@ -104,7 +124,10 @@ Result<Value> read_union(const Field& f, std::string_view bytes, int level) {
   Reader reader(bytes);
   while (!reader.done()) {
     SKIFF_TRY(const Token t, reader.next());
-    if (t.number == 1 && form == Union::or_bool) {
+    const bool is_bool = t.number == 1 && form == Union::or_bool;
+    if (t.number <= 2 && t.wire != (is_bool ? Wire::varint : Wire::bytes))
+      return wrong_type(f.name);
+    if (is_bool) {
       if (!out.is_object()) out = t.integer != 0;
     } else if (t.number == 2 && form == Union::or_strings) {
       if (!out.is_array()) out = Value::array();
@@ -124,9 +147,9 @@ Result<Value> read_union(const Field& f, std::string_view bytes, int level) {
   return out;
 }
 
-Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
-  if (t.wire != wire_of(kind))
-    return malformed("field " + std::string(f.name) + " has a wrong type");
+// A message is merged into the `earlier` value of its field.
+Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level, Value earlier = {}) {
+  if (t.wire != wire_of(kind)) return wrong_type(f.name);
   switch (kind) {
     case Kind::boolean:
       return Value(t.integer != 0);
@@ -144,26 +167,25 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
       return text_value(t.bytes);
     case Kind::bytes:
       return Value(base64_encode(t.bytes));
-    case Kind::quantity: {
-      SKIFF_TRY(const Token text, member(t.bytes, 1));
-      return text_value(text.bytes.empty() ? std::string_view("0") : text.bytes);
-    }
+    case Kind::quantity:
+      return quantity(t.bytes, std::move(earlier));
     case Kind::int_or_string:
-      return int_or_string(t.bytes);
+      return int_or_string(t.bytes, std::move(earlier));
     case Kind::time:
       return timestamp(t.bytes, false);
     case Kind::micro_time:
       return timestamp(t.bytes, true);
     case Kind::any: {
       if (f.type) return read_union(f, t.bytes, level);
-      SKIFF_TRY(const Token raw, member(t.bytes, 1));
-      if (raw.bytes.empty()) return Value();
-      return api::parse_json(raw.bytes);
+      SKIFF_TRY(const auto raw, one_string(t.bytes));
+      if (raw[0].number == 0) return earlier;
+      if (raw[0].bytes.empty()) return Value();
+      return api::parse_json(raw[0].bytes);
     }
     case Kind::list:
       return list_in_message(t.bytes);
     case Kind::object: {
-      Value out = Value::object();
+      Value out = earlier.is_object() ? std::move(earlier) : Value::object();
       if (level >= kMaxDepth) return malformed("it is nested too deeply");
       if (f.type) SKIFF_CHECK(read_fields(*f.type, t.bytes, {0, 0}, level + 1, out));
       return out;
@@ -176,17 +198,18 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
 }
 
 Result<void> read_entry(const Field& f, const Token& t, int level, Value& map) {
-  if (t.wire != Wire::bytes) return malformed("field " + std::string(f.name) + " has a wrong type");
+  if (t.wire != Wire::bytes) return wrong_type(f.name);
   std::string_view key;
-  Value value = f.element_kind == Kind::object ? Value::object() : Value("");
-  Reader reader(t.bytes);
-  while (!reader.done()) {
+  Token last{.wire = wire_of(f.element_kind)};  // an absent value is zero
+  for (Reader reader(t.bytes); !reader.done();) {
     SKIFF_TRY(const Token part, reader.next());
+    if (part.number == 1 && part.wire != Wire::bytes) return wrong_type(f.name);
     if (part.number == 1) key = part.bytes;
-    if (part.number == 2) {
-      SKIFF_TRY(value, read_value(f, f.element_kind, part, level));
-    }
+    if (part.number != 2) continue;
+    if (last.number != 0) SKIFF_CHECK(read_value(f, f.element_kind, last, level));
+    last = part;
   }
+  SKIFF_TRY(Value value, read_value(f, f.element_kind, last, level));
   map.set(text_value(key).as_string(), std::move(value));
   return {};
 }
@@ -209,12 +232,19 @@ Result<void> read_element(const Field& f, const Token& t, int level, std::vector
   return {};
 }
 
-Result<void> read_field(const Field& f, const Token& t, int level, Value& into) {
+// `may_repeat`: `into` may have the field already.
+Result<void> read_field(const Field& f, const Token& t, bool may_repeat, int level, Value& into) {
   if (f.kind == Kind::list) return read_element(f, t, level, into.member(f.name).mutable_items());
   if (f.kind == Kind::map) return read_entry(f, t, level, into.member(f.name));
-  SKIFF_TRY(Value v, read_value(f, f.kind, t, level));
+  Value earlier;
+  if (Value* found = may_repeat ? into.find(f.name) : nullptr) {
+    earlier = std::move(*found);
+    into.erase(f.name);
+  }
+  SKIFF_TRY(Value v, read_value(f, f.kind, t, level, std::move(earlier)));
   // Go writes plain fields even when they are zero; its JSON form leaves them out.
-  const bool zero = v.as_string().empty() && v.empty() && !v.as_bool() && v.as_double() == 0;
+  const bool zero = v.as_string().empty() && v.empty() && !v.as_bool() && v.as_double() == 0 &&
+                    !(f.kind == Kind::int_or_string && v.is_string());
   if (!v.is_null() && (f.has_pointer || f.always || !zero)) into.set(f.name, std::move(v));
   return {};
 }
@@ -224,9 +254,13 @@ Result<void> read_fields(const Type& type, std::string_view bytes, Path path, in
   const unsigned depth = path[0] == 0 ? 0 : path[1] == 0 ? 1 : 2;
   const auto embedded_in = [&](const Field& f) { return depth < 2 ? f.embedded_in[depth] : 0U; };
   const Field* previous = type.fields.data();  // most fields arrive in the schema's order
+  // Clients write each field once and in ascending order, which saves looking for an earlier value.
+  std::uint32_t highest = into.empty() ? 0 : UINT32_MAX;
   Reader reader(bytes);
   while (!reader.done()) {
     SKIFF_TRY(const Token t, reader.next());
+    const bool may_repeat = t.number <= highest;
+    highest = std::max(highest, t.number);
     const Field* field = find_field(type, previous, [&](const Field& f) {
       return (embedded_in(f) != 0 ? embedded_in(f) : f.number) == t.number &&
              std::equal(path.begin(), path.begin() + depth, f.embedded_in);
@@ -234,8 +268,10 @@ Result<void> read_fields(const Type& type, std::string_view bytes, Path path, in
     if (field == nullptr) continue;  // unknown fields are skipped
     previous = field;
     if (embedded_in(*field) == 0) {
-      SKIFF_CHECK(read_field(*field, t, level, into));
-    } else if (t.wire == Wire::bytes) {
+      SKIFF_CHECK(read_field(*field, t, may_repeat, level, into));
+    } else if (t.wire != Wire::bytes) {
+      return wrong_type(fmt::format("{}", t.number));
+    } else {
       Path inner = path;
       inner[depth] = static_cast<std::uint8_t>(t.number);
       SKIFF_CHECK(read_fields(type, t.bytes, inner, level, into));
@@ -252,13 +288,27 @@ Result<void> keep_binary_string_data(const Type& type, std::string_view message,
   for (Reader reader(message); !reader.done();) {
     SKIFF_TRY(const Token entry, reader.next());
     if (entry.number != number) continue;
-    SKIFF_TRY(const Token key, member(entry.bytes, 1));
-    SKIFF_TRY(const Token value, member(entry.bytes, 2));
+    SKIFF_TRY(const auto parts, two_strings(entry.bytes));
+    const auto& [key, value] = parts;
     if (api::is_utf8(value.bytes) || !api::is_utf8(key.bytes)) continue;
     secret.data().set(key.bytes, base64_encode(value.bytes));
     secret.string_data().erase(key.bytes);
   }
   return {};
+}
+
+// The apiVersion and the kind, from all occurrences of the envelope's first field.
+Result<std::array<Token, 2>> read_type_meta(std::string_view envelope) {
+  std::array<Token, 2> out;
+  for (Reader reader(envelope); !reader.done();) {
+    SKIFF_TRY(const Token t, reader.next());
+    if (t.number != 1) continue;
+    SKIFF_TRY(const auto parts, two_strings(t.bytes));
+    for (const Token& part : parts) {
+      if (part.number != 0) out[part.number - 1] = part;
+    }
+  }
+  return out;
 }
 
 }  // namespace
@@ -292,10 +342,11 @@ bool supports_resource(const api::Resource& resource) {
 Result<Value> parse_body(std::string_view bytes) {
   if (!bytes.starts_with(kMagic)) return malformed("it does not begin with the magic number");
   const std::string_view envelope = bytes.substr(kMagic.size());
-  SKIFF_TRY(const Token meta, member(envelope, 1));
-  SKIFF_TRY(const Token raw, member(envelope, 2));
-  SKIFF_TRY(const Token version, member(meta.bytes, 1));
-  SKIFF_TRY(const Token kind, member(meta.bytes, 2));
+  SKIFF_TRY(const auto parts,
+            (members<Wire::bytes, Wire::bytes, Wire::bytes, Wire::bytes>(envelope)));
+  SKIFF_TRY(const auto type_meta, read_type_meta(envelope));
+  const auto& [version, kind] = type_meta;
+  const Token& raw = parts[1];
   SKIFF_CHECK(api::GroupVersion::parse(version.bytes));
   const Type* type = type_of(version.bytes, kind.bytes);
   if (!type) {

@@ -8,7 +8,7 @@ TEST_CASE("malformed protobuf is an error") {
   for (const char* bytes : {
            "",                                                  // no field
            "\x01ghijklmn",                                      // field number 0
-           "\x0b",                                              // group
+           "\x0b",                                              // group without an end
            "\x08\x80",                                          // truncated varint
            "\x09ghijklm",                                       // truncated fixed64
            "\x0dghi",                                           // truncated fixed32
