@@ -138,6 +138,7 @@ Result<Query> Query::parse(std::string_view text) {
   while (!text.empty()) {
     std::string_view value = next_token(text, '&');
     if (value.empty()) continue;
+    if (value.find(';') != value.npos) return bad_request("invalid semicolon separator in query");
     const std::string_view key = next_token(value, '=');
     SKIFF_TRY(std::string decoded_key, percent_decode(key, true));
     SKIFF_TRY(std::string decoded_value, percent_decode(value, true));

@@ -258,6 +258,17 @@ std::optional<Rejection> to_origin_form(Request& request) {
   return std::nullopt;
 }
 
+// Go's server drops the other pairs. A proxy passes them on in the target, as in `?discount=5%`.
+Query well_formed_pairs(std::string_view text) {
+  if (auto all = Query::parse(text)) return std::move(*all);
+  Query out;
+  while (!text.empty()) {
+    const auto pair = Query::parse(next_token(text, '&'));
+    if (pair && !pair->empty()) out.add(pair->begin()->first, pair->begin()->second);
+  }
+  return out;
+}
+
 }  // namespace
 
 std::optional<Rejection> split_target(Request& request) {
@@ -275,9 +286,7 @@ std::optional<Rejection> split_target(Request& request) {
   if (!path) return Rejection{400, path.error().message};
   request.path = std::move(*path);
   if (question == rest.size()) return std::nullopt;
-  auto query = Query::parse(rest.substr(question + 1));
-  if (!query) return Rejection{400, query.error().message};
-  request.query = std::move(*query);
+  request.query = well_formed_pairs(rest.substr(question + 1));
   return std::nullopt;
 }
 

@@ -39,6 +39,15 @@ Result<void> read_timeout(Context& c) {
   return {};
 }
 
+// The HTTP server drops malformed parameters, as upstream's does. A write must not lose its dryRun
+// or its selector that way.
+Result<void> check_query_of_write(const http::Request& request) {
+  const std::size_t start = request.target.find('?');
+  if (request.method == http::Method::get || start == std::string::npos) return {};
+  SKIFF_CHECK(http::Query::parse(std::string_view(request.target).substr(start + 1)));
+  return {};
+}
+
 // A conversion is shared by reads and writes, and does not know its request.
 bool may_call_conversion_webhook(const Context& c) {
   return c.resource && c.resource->custom && c.resource->custom->conversion;
@@ -89,8 +98,9 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
     warn_about_deprecation(c);
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }
-  const Result<void> timeout = read_timeout(c);
-  if (!timeout) return reject(std::move(context), exchange, timeout.error());
+  Result<void> valid = check_query_of_write(c.request);
+  if (valid) valid = read_timeout(c);
+  if (!valid) return reject(std::move(context), exchange, valid.error());
   return serve(std::move(context), exchange);
 }
 

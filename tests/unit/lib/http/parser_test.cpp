@@ -53,7 +53,6 @@ TEST_CASE("malformed and oversized requests are refused, however they arrive") {
       {"GET  / HTTP/1.1\r\n" + h + "\r\n", 400},               //
       {"GET /a b HTTP/1.1\r\n" + h + "\r\n", 400},             //
       {"GET /%zz HTTP/1.1\r\n" + h + "\r\n", 400},             //
-      {"GET /?a=%4 HTTP/1.1\r\n" + h + "\r\n", 400},           //
       {"GET nowhere HTTP/1.1\r\n" + h + "\r\n", 400},          //
       {"GET / HTTP/1.1\r\nHost : h\r\n\r\n", 400},             // blank before the colon
       {"GET / HTTP/1.1\r\n" + h + "bad header\r\n\r\n", 400},  //
