@@ -74,6 +74,10 @@ Result<Value> read_kubeconfig_file(const std::string& path) {
   if (documents.size() > 1 || !documents.front().is_object()) {
     return bad_request(path + ": not a valid kubeconfig");
   }
+  // client-go does not add a line break to the last line, which could be part of a token.
+  if (!text.ends_with('\n')) {
+    if (auto first = api::parse_yaml(text); first && first->is_object()) return first;
+  }
   return std::move(documents.front());
 }
 

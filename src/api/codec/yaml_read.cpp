@@ -13,6 +13,7 @@
 #include "field_reports.hpp"
 #include "skiff/api/utf8.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/api/yaml_v3.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -34,15 +35,35 @@ std::size_t expansion_cost(const Value& v) {
   return sum;
 }
 
+// In go-yaml v2, `<<` sets its keys where it stands, like any other entry. In v3 and in YAML's
+// specification, it only adds the keys that the mapping lacks.
+enum class Merges : std::uint8_t { overwrite, add_missing };
+
+// Upstream converts through JSON, where 1.0 is written as 1 and becomes an integer.
+Value as_read_from_json(Value v) {
+  if (v.type() != Value::Type::number || v.as_double() != std::trunc(v.as_double())) return v;
+  if (v.as_double() == 0) return 0;
+  const auto integer = parse_integer(to_json(v));
+  return integer ? Value(*integer) : v;
+}
+
+bool has_infinity_or_nan(const Value& v) {
+  return !std::isfinite(v.as_double()) || std::ranges::any_of(v.items(), has_infinity_or_nan) ||
+         std::ranges::any_of(v.members(), has_infinity_or_nan, &Member::value);
+}
+
 class Reader {
  public:
-  Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates);
+  Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
+         Merges merges);
   ~Reader() { yaml_parser_delete(&parser_); }
   Reader(const Reader&) = delete;
   Reader& operator=(const Reader&) = delete;
 
   // The next document; false at the end of the stream.
   Result<bool> next(Value& document);
+  // After an error: the number of characters before the string whose escape libyaml did not know.
+  std::optional<std::size_t> string_with_unknown_escape() const;
 
  private:
   struct Frame {
@@ -67,22 +88,26 @@ class Reader {
   Result<void> complete(const yaml_event_t& event, std::string anchor, YamlScalar node);
   Result<void> take_key(const yaml_event_t& event, const YamlScalar& node);
   Result<void> take_merge(const yaml_event_t& event, Value v);
-  void set_member(Frame& frame, Value v);
-  Result<void> define_anchor(const yaml_event_t& event, const std::string& anchor, const Value& v);
+  void set_member(Frame& frame, std::string_view key, Value v);
+  Result<void> define_anchor(const yaml_event_t& event, const std::string& anchor,
+                             const YamlScalar& node);
   static void merge_in(Frame& frame);
 
   yaml_parser_t parser_{};
   ParseLimits limits_;
   std::vector<std::string>* duplicates_;
+  Merges merges_;
   std::vector<Frame> frames_;
-  std::unordered_map<std::string, std::optional<Value>> anchors_;  // empty: still open
+  std::unordered_map<std::string, std::optional<YamlScalar>> anchors_;  // empty: still open
   std::size_t expansion_ = 0;
   Budget nesting_{kMaxNestingCost};
   std::optional<Value> root_;
+  std::optional<Error> not_finite_;  // counts unless a repeated key replaces the value
 };
 
-Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates)
-    : limits_(limits), duplicates_(duplicates) {
+Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
+               Merges merges)
+    : limits_(limits), duplicates_(duplicates), merges_(merges) {
   SKIFF_ENSURE(yaml_parser_initialize(&parser_) == 1, "no memory for a YAML parser");
   if (text.empty()) text = "";  // libyaml requires a non-null pointer
   yaml_parser_set_input_string(&parser_, reinterpret_cast<const unsigned char*>(text.data()),
@@ -104,12 +129,19 @@ Error Reader::parser_error() const {
                                                                     "content")};
 }
 
+std::optional<std::size_t> Reader::string_with_unknown_escape() const {
+  const std::string_view problem = parser_.problem != nullptr ? parser_.problem : "";
+  if (problem != "found unknown escape character") return std::nullopt;
+  return parser_.context_mark.index;
+}
+
 Error Reader::error(const yaml_event_t& event, std::string_view what) const {
   return bad_request(fmt::format("yaml: line {}: {}", event.start_mark.line + 1, what));
 }
 
 Result<bool> Reader::next(Value& document) {
   root_.reset();
+  not_finite_.reset();
   anchors_.clear();
   for (;;) {
     yaml_event_t raw{};
@@ -118,6 +150,7 @@ Result<bool> Reader::next(Value& document) {
     if (raw.type == YAML_NO_EVENT || raw.type == YAML_STREAM_END_EVENT) return false;
     if (raw.type == YAML_DOCUMENT_END_EVENT) {
       document = root_ ? std::move(*root_) : Value();
+      if (not_finite_ && has_infinity_or_nan(document)) return *not_finite_;
       return true;
     }
     if (frames_.size() > kFreeNesting && !nesting_.spend(frames_.size() - kFreeNesting)) {
@@ -142,6 +175,8 @@ Result<void> Reader::handle(const yaml_event_t& event) {
       Frame frame = std::move(frames_.back());
       frames_.pop_back();
       if (event.type == YAML_MAPPING_END_EVENT) merge_in(frame);
+      // A node within has taken the name.
+      if (!frame.anchor.empty() && anchors_.at(frame.anchor)) frame.anchor.clear();
       return complete(event, std::move(frame.anchor),
                       {YamlTag::string, std::move(frame.container)});
     }
@@ -180,6 +215,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
     return resolve_yaml(text);
   }
   const std::string_view tag(reinterpret_cast<const char*>(s.tag));
+  if (s.plain_implicit != 0 && text == "<<") return YamlScalar{YamlTag::merge, text};  // "! <<"
   if (!tag.starts_with(kTagPrefix)) return YamlScalar{YamlTag::string, text};
   const std::string_view kind = tag.substr(kTagPrefix.size());
   if (kind == "merge" && text == "<<") return YamlScalar{YamlTag::merge, text};
@@ -193,8 +229,9 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   }
   YamlScalar node = resolve_yaml(text);
   const std::string wanted = "!!" + std::string(kind);
-  const bool widened = kind == "float" && node.tag == YamlTag::integer;
-  if (name_of(node.tag) != wanted && !widened) {
+  if (kind == "float" && node.value.is_int())
+    return YamlScalar{YamlTag::number, node.value.as_double()};
+  if (name_of(node.tag) != wanted) {
     return error(event, "cannot decode " + std::string(name_of(node.tag)) + " `" +
                             std::string(text) + "` as a " + wanted);
   }
@@ -207,14 +244,10 @@ Result<void> Reader::scalar(const yaml_event_t& event) {
   if (event.data.scalar.anchor != nullptr) {
     anchor = reinterpret_cast<const char*>(event.data.scalar.anchor);
   }
-  const bool is_value =
-      frames_.empty() || frames_.back().has_key || !frames_.back().container.is_object();
-  if (is_value && node.value.type() == Value::Type::number &&
-      !std::isfinite(node.value.as_double())) {
-    const double v = node.value.as_double();
-    return error(event, std::string("json: unsupported value: ") + (std::isnan(v) ? "NaN"
-                                                                    : v > 0       ? "+Inf"
-                                                                                  : "-Inf"));
+  if (const double v = node.value.as_double(); !std::isfinite(v) && !not_finite_) {
+    not_finite_ = error(event, std::string("json: unsupported value: ") + (std::isnan(v) ? "NaN"
+                                                                           : v > 0       ? "+Inf"
+                                                                                         : "-Inf"));
   }
   return complete(event, std::move(anchor), std::move(node));
 }
@@ -224,46 +257,44 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   const auto found = anchors_.find(name);
   if (found == anchors_.end()) return error(event, "unknown anchor '" + name + "' referenced");
   if (!found->second) return error(event, "anchor '" + name + "' value contains itself");
-  expansion_ += expansion_cost(*found->second);
+  expansion_ += expansion_cost(found->second->value);
   if (expansion_ > kMaxAliasExpansion) return error(event, "document contains excessive aliasing");
-  Value v = *found->second;
-  if (frames_.size() + v.depth() > limits_.max_depth) {
+  if (frames_.size() + found->second->value.depth() > limits_.max_depth) {
     return error(event, fmt::format("exceeded max depth of {}", limits_.max_depth));
   }
-  // Only a key looks at the tag.
-  const YamlTag tag = v.type() == Value::Type::number ? YamlTag::number : YamlTag::string;
-  return complete(event, {}, {tag, std::move(v)});
+  return complete(event, {}, *found->second);
 }
 
 Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string& anchor,
-                                   const Value& v) {
-  expansion_ += expansion_cost(v);
+                                   const YamlScalar& node) {
+  expansion_ += expansion_cost(node.value);
   if (expansion_ > kMaxAliasExpansion) return error(event, "document contains excessive aliasing");
-  anchors_[anchor] = v;
+  anchors_[anchor] = node;
   return {};
 }
 
 // A node has ended: it is a key, a value or an element of the container around it, or the document.
 Result<void> Reader::complete(const yaml_event_t& event, std::string anchor, YamlScalar node) {
-  if (!anchor.empty()) SKIFF_CHECK(define_anchor(event, anchor, node.value));
+  if (!anchor.empty()) SKIFF_CHECK(define_anchor(event, anchor, node));
   if (frames_.empty()) {
-    root_ = std::move(node.value);
+    root_ = as_read_from_json(std::move(node.value));
     return {};
   }
   Frame& frame = frames_.back();
   if (frame.container.is_array()) {
-    frame.container.push_back(std::move(node.value));
+    frame.container.push_back(as_read_from_json(std::move(node.value)));
     return {};
   }
   if (frame.merging) return take_merge(event, std::move(node.value));
   if (!frame.has_key) return take_key(event, node);
-  set_member(frame, std::move(node.value));
+  set_member(frame, frame.key, as_read_from_json(std::move(node.value)));
   frame.has_key = false;
   return {};
 }
 
 Result<void> Reader::take_key(const yaml_event_t& event, const YamlScalar& node) {
   Frame& frame = frames_.back();
+  frame.key_line = event.start_mark.line + 1;
   if (node.tag == YamlTag::merge && event.type == YAML_SCALAR_EVENT) {
     frame.merging = true;
     return {};
@@ -275,24 +306,25 @@ Result<void> Reader::take_key(const yaml_event_t& event, const YamlScalar& node)
     frame.key = v.as_string().view();
   } else if (node.tag == YamlTag::number) {
     frame.key = go_float_text(v.as_double(), true);  // sigs.k8s.io/yaml: as a 32-bit float
+  } else if (v.type() == Value::Type::number) {
+    return error(event, "unsupported map key of type uint64");
   } else {
     frame.key = to_json(v);
   }
-  frame.key_line = event.start_mark.line + 1;
   frame.has_key = true;
   return {};
 }
 
-void Reader::set_member(Frame& frame, Value v) {
-  Value* existing = frame.container.find(frame.key);
+void Reader::set_member(Frame& frame, std::string_view key, Value v) {
+  Value* existing = frame.container.find(key);
   if (existing == nullptr) {
-    frame.container.set(frame.key, std::move(v));
+    frame.container.set(key, std::move(v));
     return;
   }
   *existing = std::move(v);
   if (can_add_report(duplicates_)) {
-    duplicates_->push_back(fmt::format("line {}: key {} already set in map", frame.key_line,
-                                       to_json(Value(frame.key))));
+    duplicates_->push_back(
+        fmt::format("line {}: key {} already set in map", frame.key_line, to_json(Value(key))));
   }
 }
 
@@ -300,22 +332,24 @@ void Reader::set_member(Frame& frame, Value v) {
 Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
   Frame& frame = frames_.back();
   frame.merging = false;
-  const auto merge_error = [&] {
+  std::vector<Value> sources;
+  if (event.type == YAML_SEQUENCE_END_EVENT) {  // not an alias of a list
+    sources = std::move(v.mutable_items());
+  } else {
+    sources.push_back(std::move(v));
+  }
+  if (!std::ranges::all_of(sources, &Value::is_object))
     return error(event, "map merge requires map or sequence of maps as the value");
-  };
-  if (v.is_object()) {
-    frame.merges.push_back(std::move(v));
+  if (merges_ == Merges::add_missing) {
+    std::ranges::move(sources, std::back_inserter(frame.merges));
     return {};
   }
-  if (!v.is_array()) return merge_error();
-  for (Value& item : v.mutable_items()) {
-    if (!item.is_object()) return merge_error();
-    frame.merges.push_back(std::move(item));
+  for (auto source = sources.rbegin(); source != sources.rend(); ++source) {
+    for (Member& m : source->mutable_members()) set_member(frame, m.name, std::move(m.value));
   }
   return {};
 }
 
-// Explicit keys override merged keys (YAML merge key type, 2005).
 void Reader::merge_in(Frame& frame) {
   for (Value& source : frame.merges) {
     for (Member& m : source.mutable_members()) {
@@ -332,6 +366,61 @@ Result<std::vector<Value>> read_documents(Reader& reader) {
     if (!more) return documents;
     if (!document.is_null()) documents.push_back(std::move(document));
   }
+}
+
+// Replaces each \' by ' in the double-quoted string that follows `characters` characters. Returns
+// false if there is none.
+bool unescape_apostrophes(std::string& text, std::size_t characters) {
+  std::size_t start = text.starts_with("\xEF\xBB\xBF") ? 3 : 0;
+  for (; start < text.size() && (characters > 0 || (text[start] & 0xC0) == 0x80); ++start) {
+    if ((text[start] & 0xC0) != 0x80) --characters;
+  }
+  if (start >= text.size() || text[start] != '"') return false;
+  std::string content;
+  std::size_t end = start + 1;
+  for (; end < text.size() && text[end] != '"'; ++end) {
+    if (text[end] == '\\' && end + 1 < text.size() && text[++end] != '\'') content += '\\';
+    content += text[end];
+  }
+  const std::size_t size = end - start - 1;
+  text.replace(start + 1, size, content);
+  return content.size() != size;
+}
+
+// go-yaml knows the escape \' and libyaml does not. Only a parser can tell where it is an escape,
+// so the text is read again after each string that has one.
+template <class Read>
+auto read_yaml(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
+               Merges merges, Read read) {
+  const std::size_t reported = duplicates ? duplicates->size() : 0;
+  Budget reread(limits.max_bytes);
+  for (std::string repaired;; text = repaired) {
+    Reader reader(text, limits, duplicates, merges);
+    auto result = read(reader);
+    const auto start = reader.string_with_unknown_escape();
+    if (!start || !reread.spend(*start + text.size() / 16)) return result;
+    if (repaired.empty()) repaired = text;
+    if (!unescape_apostrophes(repaired, *start)) return result;
+    if (duplicates) duplicates->resize(reported);
+  }
+}
+
+Result<Value> read_first_document(Reader& reader) {
+  Value document;
+  SKIFF_CHECK(reader.next(document));
+  return document;
+}
+
+// kubectl splits a file into lines before it parses it. So the last line gets a line break, which a
+// block scalar keeps, and a comment may follow a separator without a space.
+std::string as_split_by_kubectl(std::string_view text) {
+  std::string out;
+  out.reserve(text.size() + 1);
+  while (!text.empty()) {
+    const std::string_view line = next_token(text, '\n');
+    out.append(line.starts_with("---#") ? "---" : line) += '\n';
+  }
+  return out;
 }
 
 bool has_fraction(const Value& v) {
@@ -367,15 +456,17 @@ Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
   SKIFF_CHECK(check_size(text, limits));
   Value document = read_if_json(text, limits);
   if (!document.is_null()) return document;
-  Reader reader(text, limits, duplicate_fields);
-  SKIFF_CHECK(reader.next(document));
-  return document;
+  return read_yaml(text, limits, duplicate_fields, Merges::overwrite, read_first_document);
+}
+
+Result<Value> parse_yaml_v3(std::string_view text, std::vector<std::string>* duplicate_fields) {
+  SKIFF_CHECK(check_size(text, {}));
+  return read_yaml(text, {}, duplicate_fields, Merges::add_missing, read_first_document);
 }
 
 Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits limits) {
   SKIFF_CHECK(check_size(text, limits));
-  Reader reader(text, limits, nullptr);
-  return read_documents(reader);
+  return read_yaml(as_split_by_kubectl(text), limits, nullptr, Merges::overwrite, read_documents);
 }
 
 }  // namespace skiff::api

@@ -46,6 +46,7 @@ bool is_timestamp(std::string_view s) noexcept {
   if (s.empty()) return true;
   const bool zoned = s[0] != ' ';
   if (!take(s, "Tt ")) return false;
+  while (!zoned && s.starts_with(' ')) s.remove_prefix(1);
   const int hour = take_digits(s, 1, 2);
   if (hour < 0 || hour > 23 || !take(s, ":")) return false;
   const int minute = take_digits(s, 1, 2);
@@ -61,28 +62,36 @@ bool is_timestamp(std::string_view s) noexcept {
   const int zone_hour = take_digits(s, 2, 2);
   if (zone_hour < 0 || zone_hour > 24 || !take(s, ":")) return false;
   const int zone_minute = take_digits(s, 2, 2);
-  return zone_minute >= 0 && zone_minute < 60 && s.empty();
+  return zone_minute >= 0 && zone_minute <= 60 && s.empty();
 }
 
-// An integer in any of Go's bases; between int64 and uint64 it reads as a number.
+// An integer in any of Go's bases. Beyond int64, one without a sign is still an integer, whose
+// value is a number. Others are then decimal floats or text.
 std::optional<Value> to_integer(std::string_view s) {
-  const bool negative = !s.empty() && s[0] == '-';
-  if (!s.empty() && (s[0] == '-' || s[0] == '+')) s.remove_prefix(1);
+  // go-yaml tries binary numbers a second time, and then takes a sign after the prefix.
+  if (s.starts_with("0b-") || s.starts_with("0b+"))
+    return to_integer(fmt::format("{}0b{}", s[2], s.substr(3)));
+  const bool negative = s.starts_with('-'), has_sign = take(s, "+-");
   int base = 10;
   if (s.size() > 1 && s[0] == '0') {
     const char mark = static_cast<char>(s[1] | 0x20);
     base = mark == 'x' ? 16 : mark == 'b' ? 2 : 8;
     s.remove_prefix(mark == 'x' || mark == 'b' || mark == 'o' ? 2 : 1);
   }
-  if (s.empty() || s[0] == '-' || s[0] == '+') return std::nullopt;
   std::uint64_t magnitude = 0;
   const char* last = s.data() + s.size();
   const auto [rest, ec] = std::from_chars(s.data(), last, magnitude, base);
-  // Beyond uint64, it is a decimal float when it is all digits, and text otherwise.
   if (rest != last || ec != std::errc()) return std::nullopt;
-  if (!negative) return Value(magnitude);
-  if (magnitude > std::uint64_t{1} << 63U) return Value(-static_cast<double>(magnitude));
-  return Value(static_cast<std::int64_t>(-magnitude));
+  if (has_sign && magnitude > std::uint64_t{INT64_MAX} + (negative ? 1 : 0)) return std::nullopt;
+  return negative ? Value(static_cast<std::int64_t>(-magnitude)) : Value(magnitude);
+}
+
+// After a leading point, an underscore is allowed only between digits.
+bool has_misplaced_underscore(std::string_view s) noexcept {
+  for (std::size_t at = s.find('_'); at != s.npos; at = s.find('_', at + 1)) {
+    if (!is_digit(s[at - 1]) || at + 1 == s.size() || !is_digit(s[at + 1])) return true;
+  }
+  return false;
 }
 
 // [-+]? (digits [. digits?] | . digits) ([eE] [-+]? digits)?
@@ -110,10 +119,8 @@ std::optional<Value> to_number(std::string_view s) noexcept {
   if (ec == std::errc::result_out_of_range) {
     const auto e = s.find_first_of("eE");
     if (e == std::string_view::npos || s[e + 1] != '-') return std::nullopt;
-    v = 0;
+    v = s[0] == '-' ? -0.0 : 0.0;
   }
-  // Upstream converts through JSON, where 1.0 is written as 1 and becomes an integer.
-  if (v == std::trunc(v) && std::fabs(v) < 0x1p63) return Value(static_cast<std::int64_t>(v));
   return Value(v);
 }
 
@@ -147,19 +154,21 @@ YamlScalar resolve_yaml(std::string_view text) {
   if (is_timestamp(text)) return {YamlTag::timestamp, text};
 
   std::string plain(text);
-  if (c != '.') {
-    std::erase(plain, '_');
-    if (auto integer = to_integer(plain)) return {YamlTag::integer, std::move(*integer)};
-  }
+  if (c == '.' && has_misplaced_underscore(text)) return {YamlTag::string, text};
+  std::erase(plain, '_');
+  if (auto integer = to_integer(plain)) return {YamlTag::integer, std::move(*integer)};
   if (auto number = to_number(plain)) return {YamlTag::number, std::move(*number)};
   return {YamlTag::string, text};
 }
 
 std::string go_float_text(double v, bool single) {
+  // Doubles beyond the range of float round to infinity, which a cast does not promise.
+  if (single && std::isfinite(v))
+    v = std::fabs(v) >= 0x1.ffffffp127 ? v * HUGE_VAL : static_cast<float>(v);
   if (std::isnan(v)) return ".nan";
   if (std::isinf(v)) return v > 0 ? ".inf" : "-.inf";
   const double magnitude = std::fabs(v);
-  const auto format = magnitude == 0 || (magnitude >= 1e-4 && magnitude < 1e6)
+  const auto format = magnitude == 0 || (magnitude >= (single ? 1e-4F : 1e-4) && magnitude < 1e6)
                           ? std::chars_format::fixed
                           : std::chars_format::scientific;
   char text[40];

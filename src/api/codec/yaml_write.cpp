@@ -71,10 +71,10 @@ bool is_base60(std::string_view s) noexcept {
   return i == s.size();
 }
 
-// Formats integers as JSON does, and other numbers as Go's %g.
+// Formats what fits into an int64 or a uint64 as JSON does, and other numbers as Go's %g.
 std::string float_text(double v) {
   if (!std::isfinite(v)) return "null";
-  const bool whole = v == std::trunc(v) && std::fabs(v) < 1e21;
+  const bool whole = v == std::trunc(v) && v > -0x1p63 && v < 0x1p64;
   return whole ? to_json(Value(v)) : go_float_text(v, false);
 }
 
@@ -171,16 +171,17 @@ class Emitter {
     yaml_mapping_start_event_initialize(&e, nullptr, nullptr, 1, YAML_BLOCK_MAPPING_STYLE);
     emit(e);
     for (const Member* m : sorted) {
-      string(m->name);
+      string(m->name, true);
       node(m->value);
     }
     yaml_mapping_end_event_initialize(&e);
     emit(e);
   }
 
-  void string(std::string_view s) {
+  void string(std::string_view s, bool is_key = false) {
     const YamlTag tag = resolve_yaml(s).tag;
-    const bool plain = tag == YamlTag::string && !is_base60(s);
+    // Unlike go-yaml, quotes the key "<<", which would be read back as a merge.
+    const bool plain = tag == YamlTag::merge ? !is_key : tag == YamlTag::string && !is_base60(s);
     const bool multiline = s.find('\n') != std::string_view::npos;
     scalar(s, has_unicode_line_break(s) ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
               : multiline               ? YAML_LITERAL_SCALAR_STYLE

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/record.hpp"
+#include "skiff/api/yaml_v3.hpp"
 
 namespace skiff::kind {
 namespace {
@@ -101,7 +102,7 @@ static void json_fields(api::JsonFields& f, Config& config) {
 
 Result<Config> parse_config(std::string_view text) {
   std::vector<std::string> repeated;
-  SKIFF_TRY(api::Value document, api::parse_yaml(text, {}, &repeated));
+  SKIFF_TRY(api::Value document, api::parse_yaml_v3(text, &repeated));
   if (!repeated.empty()) return bad_request(repeated.front());
   if (document["apiVersion"].as_string() != "kind.x-k8s.io/v1alpha4" ||
       document["kind"].as_string() != "Cluster") {

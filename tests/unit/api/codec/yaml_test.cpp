@@ -1,6 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/api/value.hpp"
+#include "skiff/api/yaml_v3.hpp"
 
 namespace yaml_test {
 
@@ -130,8 +131,9 @@ TEST_CASE("YAML documents") {
       {"a: &x 1\nb: &x 2\nc: *x\n", R"({"a":1,"b":2,"c":2})"},
       {"&k a: b\nc: *k\n", R"({"a":"b","c":"a"})"},
       {"a: &k x\n*k : z\n", R"({"a":"x","x":"z"})"},
-      {"b: &x {p: 1, q: 2}\nd:\n  <<: *x\n  q: 3\n", R"({"b":{"p":1,"q":2},"d":{"q":3,"p":1}})"},
-      {"a: {<<: [{b: 1}, {b: 2, c: 3}], d: 4}", R"({"a":{"d":4,"b":1,"c":3}})"},
+      {"b: &x {p: 1, q: 2}\nd:\n  <<: *x\n  q: 3\n", R"({"b":{"p":1,"q":2},"d":{"p":1,"q":3}})"},
+      {"q: 3\n<<: {q: 2}\n", R"({"q":2})"},
+      {"a: {<<: [{b: 1}, {b: 2, c: 3}], d: 4}", R"({"a":{"b":1,"c":3,"d":4}})"},
       {"'<<': 1", R"({"<<":1})"},
       {"a: 1\na: 2\n", R"({"a":2})"},
       {"!!set {a, b}", R"({"a":null,"b":null})"},
@@ -192,7 +194,18 @@ TEST_CASE("YAML reports duplicate keys with their lines") {
   CHECK(duplicates.size() == 1);
 }
 
+TEST_CASE("in go-yaml v3, a mapping's own keys override merged ones, and are no duplicates") {
+  std::vector<std::string> duplicates;
+  CHECK(to_json(*parse_yaml_v3("q: 3\n<<: {p: 1, q: 2}\n", &duplicates)) == R"({"q":3,"p":1})");
+  CHECK(duplicates.empty());
+}
+
 TEST_CASE("YAML limits are enforced") {
+  std::string apostrophes;  // each is another pass over the text
+  for (int i = 0; i < 1000; ++i) apostrophes += "- \"\\'\"\n";
+  CHECK(parse_yaml(apostrophes.substr(0, 70), {.max_bytes = 10'000})->size() == 10);
+  CHECK_FALSE(parse_yaml(apostrophes, {.max_bytes = 10'000}).has_value());
+
   std::string bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n";
   for (int i = 1; i < 12; ++i) {
     const std::string last = "*a" + std::to_string(i - 1);
@@ -253,7 +266,7 @@ TEST_CASE("YAML is written as kubectl writes it") {
        "_: 1\n\"1\": 1\nA: 1\na1: 1\na2: 1\na10: 1\nb: 1\n"},
       {R"([[1,[2]],[{"a":1}]])", "- - 1\n  - - 2\n- - a: 1\n"},
       {R"({"a":1e21,"b":1e20,"c":1500000.5,"d":0.00001})",
-       "a: 1e+21\nb: 100000000000000000000\nc: 1.5000005e+06\nd: 1e-05\n"},
+       "a: 1e+21\nb: 1e+20\nc: 1.5000005e+06\nd: 1e-05\n"},
       {R"({"a":"\u00e9 \u4e16"})", "a: \xC3\xA9 \xE4\xB8\x96\n"},
       {R"({"a":"the quick brown fox jumps over the lazy dog and then the quick brown fox jumps again"})",
        "a: the quick brown fox jumps over the lazy dog and then the quick brown fox jumps\n  "
