@@ -1,7 +1,10 @@
 #include "go_pattern.hpp"
 
+#include <re2/re2.h>
+
 #include <algorithm>
 
+#include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -18,6 +21,44 @@ constexpr std::string_view kCategoryNames =
     " lineseparator=Zl paragraphseparator=Zp other=C control=Cc cntrl=Cc format=Cf surrogate=Cs"
     " privateuse=Co ";
 
+constexpr std::string_view kAssigned = R"(\pL\pM\pN\pP\pS\pZ\pC)";
+
+// RE2 has no name for the code points outside all its categories, and a class in brackets cannot
+// contain a complement. The surrogates, which match nothing, keep a "-" before it invalid.
+std::string find_unassigned_ranges() {
+  constexpr char32_t kFirst = 0x100, kEnd = 0x110000, kPlane = 0x10000;
+  const auto encode = [](char32_t c) {
+    std::string out;
+    append_utf8(out, c);
+    return out;
+  };
+  const re2::RE2 assigned(fmt::format("[{}]", kAssigned));
+  // The planes 4 to 13 are empty, and the last two are private except for their ends.
+  const auto is_assigned = [&](char32_t c) {
+    if (c >= 15 * kPlane) return c % kPlane < kPlane - 2;
+    return (c < 4 * kPlane || c >= 14 * kPlane) && re2::RE2::FullMatch(encode(c), assigned);
+  };
+  std::string out = R"(\p{Cs})";
+  for (char32_t c = kFirst; c < kEnd; ++c) {
+    if (is_assigned(c)) continue;
+    const char32_t first = c;
+    while (c + 1 < kEnd && !is_assigned(c + 1)) ++c;
+    out += encode(first) + "-" + encode(c);
+  }
+  return out;
+}
+
+// What to put in brackets for a class that RE2 lacks. Empty for other names.
+std::string members_of_missing_class(std::string_view name, bool negated) {
+  if (name == "ascii") return negated ? "[:^ascii:]" : "[:ascii:]";
+  if (name == "lc" || name == "casedletter")
+    return negated ? R"(\PL\p{Lm}\p{Lo})" : R"(\p{Lu}\p{Ll}\p{Lt})";
+  if (name != "assigned" && name != "cn" && name != "unassigned") return "";
+  if ((name == "assigned") != negated) return std::string(kAssigned);
+  static const std::string unassigned = find_unassigned_ranges();
+  return unassigned;
+}
+
 // `name` is what follows \p or \P. Go ignores its case, spaces, dashes and underscores.
 std::string unicode_class(std::string_view name, bool negated, bool in_brackets) {
   if (name.starts_with('^')) {
@@ -26,10 +67,8 @@ std::string unicode_class(std::string_view name, bool negated, bool in_brackets)
   }
   std::string folded = lower(name);
   std::erase_if(folded, [](char c) { return c == ' ' || c == '-' || c == '_'; });
-  if (folded == "ascii") {
-    const std::string posix = negated ? "[:^ascii:]" : "[:ascii:]";
-    return in_brackets ? posix : "[" + posix + "]";
-  }
+  if (const std::string members = members_of_missing_class(folded, negated); !members.empty())
+    return in_brackets ? members : "[" + members + "]";
   std::string known = upper(folded.substr(0, 1)) + folded.substr(folded.empty() ? 0 : 1);
   if (name.find('_') != name.npos) known = name;  // a script such as Old_Italic
   if (const std::size_t at = kCategoryNames.find(" " + folded + "="); at != name.npos) {
@@ -44,6 +83,23 @@ std::size_t length_through(std::string_view text, std::string_view end, std::siz
                            std::size_t limit) {
   const std::size_t at = text.substr(0, limit).find(end, from);
   return at == text.npos ? 0 : at + end.size();
+}
+
+// Whether `text` starts with a named group whose name has a character beyond ASCII.
+bool has_unicode_group_name(std::string_view text) {
+  if (!text.starts_with("(?P<") && !text.starts_with("(?<")) return false;
+  const auto end = std::find_if(text.begin() + 3, text.end(), [](char c) {
+    return c == '>' || c == '(' || static_cast<signed char>(c) < 0;
+  });
+  return end != text.end() && static_cast<signed char>(*end) < 0;
+}
+
+// Whether `text` starts with a repetition whose count has ten digits. RE2 takes that for a literal.
+bool has_overlong_count(std::string_view text) {
+  static const re2::RE2 repetition(
+      R"(\{([1-9]\d{9,}(,(0|[1-9]\d*)?)?|(0|[1-9]\d*),[1-9]\d{9,})\})");
+  re2::StringPiece rest(text.data(), text.size());
+  return text.starts_with('{') && re2::RE2::Consume(&rest, repetition);
 }
 
 }  // namespace
@@ -74,6 +130,8 @@ std::string re2_spelling(std::string_view pattern) {
       length = rest.starts_with("[^") ? 2 : 1;
       if (rest.substr(length).starts_with(']')) ++length;  // the first one is a member
       in_brackets = true;
+    } else if (has_unicode_group_name(rest) || has_overlong_count(rest)) {
+      replacement = "\\y";
     } else if (rest.starts_with("(?<") && !rest.starts_with("(?<=") && !rest.starts_with("(?<!")) {
       length = 3;
       replacement = "(?P<";

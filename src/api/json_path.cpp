@@ -5,6 +5,7 @@
 #include <optional>
 #include <variant>
 
+#include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -57,6 +58,42 @@ bool starts_word(char c) {
          static_cast<unsigned char>(c) >= 0x80;
 }
 
+// Removes an escape of a Go string, whose backslash is gone, and returns its bytes.
+std::optional<std::string> take_go_escape(std::string_view& rest, char quote) {
+  constexpr std::string_view kLetters = "abtnvfr";  // from \a to \r
+  if (rest.empty()) return std::nullopt;
+  const char kind = rest[0];
+  if (!is_digit(kind)) rest.remove_prefix(1);
+  if (kind == '\\' || kind == quote) return std::string(1, kind);
+  if (const std::size_t at = kLetters.find(kind); at != kNotFound)
+    return std::string(1, static_cast<char>('\a' + at));
+  const bool is_byte = kind == 'x' || is_digit(kind);
+  const std::size_t size = kind == 'x' ? 2 : is_byte ? 3 : kind == 'u' ? 4 : 8;
+  if ((!is_byte && kind != 'u' && kind != 'U') || rest.size() < size) return std::nullopt;
+  std::uint32_t code = 0;
+  const auto [end, error] =
+      std::from_chars(rest.data(), rest.data() + size, code, is_digit(kind) ? 8 : 16);
+  if (end != rest.data() + size || code > (is_byte ? 0xFFU : 0x10FFFFU)) return std::nullopt;
+  rest.remove_prefix(size);
+  if (is_byte) return std::string(1, static_cast<char>(code));
+  if (code >= 0xD800 && code < 0xE000) return std::nullopt;
+  std::string out;
+  append_utf8(out, code);
+  return out;
+}
+
+std::optional<std::string> unescape_go(std::string_view text, char quote) {
+  std::string out;
+  for (std::size_t at = text.find('\\'); at != kNotFound; at = text.find('\\')) {
+    out += text.substr(0, at);
+    text.remove_prefix(at + 1);
+    const auto bytes = take_go_escape(text, quote);
+    if (!bytes) return std::nullopt;
+    out += *bytes;
+  }
+  return out.append(text);
+}
+
 class Parser {
  public:
   // Appends the steps of `text` to `out`. `steps` counts those of all nested parsers.
@@ -71,6 +108,7 @@ class Parser {
       if (!steps_.spend(1)) return bad_request("too many steps");
       SKIFF_CHECK(step());
     }
+    if (ends_in_escape_) return bad_request("expected a character after the backslash");
     return {};
   }
 
@@ -116,6 +154,7 @@ class Parser {
     std::size_t length = 0;
     while (length < rest_.size() && kEnds.find(rest_[length]) == kNotFound)
       length += rest_[length] == '\\' ? 2U : 1U;
+    ends_in_escape_ = length > rest_.size();
     return take(length);
   }
 
@@ -144,26 +183,25 @@ class Parser {
   Result<void> quoted() {
     const std::size_t end = closing_quote(0);
     if (end == kNotFound) return bad_request("unterminated string");
-    // The escapes are those of JSON, and \' in single quotes.
-    std::string json = "\"";
-    for (std::size_t i = 1; i < end; ++i) {
-      if (rest_[i] == '"' || (rest_[i] == '\\' && rest_[++i] != '\'')) json += '\\';
-      json += rest_[i];
-    }
-    auto text = parse_json(json + '"');
+    const auto text = unescape_go(rest_.substr(1, end - 1), rest_[0]);
     if (!text) return bad_request("invalid string");
     take(end + 1);
-    out_.push_back({Literal{std::move(*text)}});
+    out_.push_back({Literal{*text}});
     return {};
   }
 
   Result<void> number() {
-    accept("+");
-    const std::string_view text = take(rest_.find_first_not_of("0123456789.", 1));
-    const auto integer = parse_integer(text);
-    auto value = integer ? Result<Value>(Value(*integer)) : parse_json(text);
-    if (!value || !value->is_number()) return bad_request("invalid number");
-    out_.push_back({Literal{std::move(*value)}});
+    std::string_view text = take(rest_.find_first_not_of("0123456789.", 1));
+    if (text.starts_with('+')) text.remove_prefix(1);
+    if (const auto integer = parse_integer(text)) {
+      out_.push_back({Literal{*integer}});
+      return {};
+    }
+    double value = 0;
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+    if (error != std::errc() || end != text.data() + text.size())
+      return bad_request("invalid number");
+    out_.push_back({Literal{value}});
     return {};
   }
 
@@ -174,7 +212,10 @@ class Parser {
     Union parts;
     for (const std::string_view part : split(inside, ',')) {
       if (!steps_.spend(1)) return bad_request("too many steps");
-      SKIFF_CHECK(subscript(trim(part, " "), parts.alternatives.emplace_back()));
+      const std::string_view text = trim(part, " ");
+      Steps& steps = parts.alternatives.emplace_back();
+      SKIFF_CHECK(text.starts_with("?(") ? nested(fmt::format("[{}]", text), steps)
+                                         : subscript(text, steps));
     }
     out_.push_back({std::move(parts)});
     return {};
@@ -223,6 +264,7 @@ class Parser {
   Steps& out_;
   Budget& steps_;
   int depth_;
+  bool ends_in_escape_ = false;
 };
 
 // As in Go, an integer cannot be compared with a floating-point number.
@@ -247,6 +289,7 @@ class Evaluator {
   Result<Values> evaluate(const Steps& steps, Values values) {
     for (const JsonPath::Step& step : steps) {
       Values next;
+      last_step_had_input_ = !values.empty();
       SKIFF_CHECK(spend(kVisitCost * (1 + values.size())));
       SKIFF_CHECK(
           std::visit([&](const auto& what) { return apply(what, values, next); }, step.what));
@@ -276,10 +319,23 @@ class Evaluator {
     return {};
   }
 
+  Result<void> add_children(const Value& value, Values& out) {
+    for (const Member& m : value.members()) SKIFF_CHECK(add(m.value, out));
+    for (const Value& item : value.items()) SKIFF_CHECK(add(item, out));
+    return {};
+  }
+
+  // As upstream, the children of a string are its bytes.
   Result<void> apply(Wildcard, const Values& in, Values& out) {
+    static const std::vector<Value> bytes = [] {
+      std::vector<Value> all;
+      for (int i = 0; i <= UINT8_MAX; ++i) all.emplace_back(i);
+      return all;
+    }();
     for (const Value* value : in) {
-      for (const Member& m : value->members()) SKIFF_CHECK(add(m.value, out));
-      for (const Value& item : value->items()) SKIFF_CHECK(add(item, out));
+      SKIFF_CHECK(add_children(*value, out));
+      for (const char c : value->as_string().view())
+        SKIFF_CHECK(add(bytes[static_cast<unsigned char>(c)], out));
     }
     return {};
   }
@@ -287,10 +343,10 @@ class Evaluator {
   // Only values that have children, since another step follows.
   Result<void> apply(Descendants, const Values& in, Values& out) {
     for (const Value* value : in) {
-      if (value->empty()) continue;
+      if (value->empty() && value->as_string().empty()) continue;
       SKIFF_CHECK(add(*value, out));
       Values children;
-      SKIFF_CHECK(apply(Wildcard(), {value}, children));
+      SKIFF_CHECK(add_children(*value, children));
       SKIFF_CHECK(apply(Descendants(), children, out));
     }
     return {};
@@ -339,8 +395,11 @@ class Evaluator {
     return {};
   }
 
-  Result<void> apply(const Literal& literal, const Values&, Values& out) {
-    return add(literal.value, out);
+  // A string yields itself once, and other literals replace each value.
+  Result<void> apply(const Literal& literal, const Values& in, Values& out) {
+    const std::size_t count = literal.value.is_string() ? 1 : in.size();
+    for (std::size_t i = 0; i < count; ++i) SKIFF_CHECK(add(literal.value, out));
+    return {};
   }
 
   static Result<void> apply(const Identifier& identifier, const Values&, Values&) {
@@ -349,7 +408,8 @@ class Evaluator {
 
   Result<bool> matches(const Filter& filter, const Value& item) {
     const Result<Values> left = evaluate(filter.left, {&item});
-    if (filter.op.empty()) return !left || !left->empty();  // as upstream, an error is a match
+    // As upstream, a step that fails yields its input.
+    if (filter.op.empty()) return left ? !left->empty() : last_step_had_input_;
     if (!left) return left.error();
     if (left->empty()) return false;
     SKIFF_TRY(const Values right, evaluate(filter.right, {&item}));
@@ -361,6 +421,7 @@ class Evaluator {
   }
 
   Budget& budget_;
+  bool last_step_had_input_ = false;
 };
 
 }  // namespace

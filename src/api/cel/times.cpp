@@ -5,6 +5,7 @@
 
 #include "cel/formatting.hpp"
 #include "cel/functions.hpp"
+#include "formats/openapi.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/time_zone.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -34,27 +35,6 @@ Result<Data> shifted(Timestamp time, DurationValue by, int direction) {
 Result<Data> checked_duration(bool overflowed, std::int64_t nanoseconds) {
   if (overflowed) return evaluation_error("integer overflow");
   return Data(DurationValue{std::chrono::nanoseconds(nanoseconds)});
-}
-
-// A unit is one of the short names, or starts with the stem.
-std::int64_t nanoseconds_in(const std::string& unit) {
-  struct Unit {
-    std::string_view names[2];
-    std::string_view stem;
-    std::chrono::nanoseconds length;
-  };
-  constexpr Unit kUnits[] = {{{"ns"}, "nano", std::chrono::nanoseconds(1)},
-                             {{"us", "µs"}, "micro", std::chrono::microseconds(1)},
-                             {{"ms"}, "milli", std::chrono::milliseconds(1)},
-                             {{"s"}, "sec", std::chrono::seconds(1)},
-                             {{"m"}, "min", std::chrono::minutes(1)},
-                             {{"h", "hr"}, "hour", std::chrono::hours(1)},
-                             {{"d"}, "day", std::chrono::days(1)},
-                             {{"w", "wk"}, "week", std::chrono::weeks(1)}};
-  for (const Unit& u : kUnits)
-    if (!unit.empty() && (std::ranges::count(u.names, unit) > 0 || unit.starts_with(u.stem)))
-      return u.length.count();
-  return 0;
 }
 
 Result<Data> to_duration(EvalContext&, Arguments a) {
@@ -233,28 +213,10 @@ std::string format_timestamp(Timestamp time) {
                      minutes % 60);
 }
 
-// Adds up every number that has a unit, and ignores the rest of the text.
 std::optional<DurationValue> parse_schema_duration(std::string_view text) {
-  if (const Result<Duration> parsed = parse_go_duration(text)) return DurationValue{*parsed};
   charge_text(text.size());
-  constexpr std::string_view kDigits = "0123456789", kLetters = "abcdefghijklmnopqrstuvwxyzµ";
-  const std::string folded = lower(text);
-  std::string_view rest = folded;
-  const auto take = [&](std::size_t end) {
-    const std::string_view out = rest.substr(0, end);
-    rest.remove_prefix(out.size());
-    return out;
-  };
-  std::optional<std::uint64_t> sum;  // overflows as in Go
-  while (!rest.empty()) {
-    take(rest.find_first_of(kDigits));
-    const auto count = parse_integer<std::uint64_t>(take(rest.find_first_not_of(kDigits)));
-    take(rest.find_first_not_of(" \t\n\f\r"));
-    const std::int64_t unit = nanoseconds_in(std::string(take(rest.find_first_not_of(kLetters))));
-    if (count && unit != 0) sum = sum.value_or(0) + *count * static_cast<std::uint64_t>(unit);
-  }
-  if (!sum) return std::nullopt;
-  return DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(*sum))};
+  const auto parsed = parse_openapi_duration(text);
+  return parsed ? std::optional(DurationValue{*parsed}) : std::nullopt;
 }
 
 std::string format_cel_duration(DurationValue duration) {

@@ -31,8 +31,13 @@ std::string number_text(const Value& v) {
   return {buffer.data(), end.ptr};
 }
 
+bool has_six_digit_fraction(std::string_view time) {
+  const std::size_t point = time.find_first_of(".,");
+  return point != time.npos && time.find_first_not_of("0123456789", point + 1) == point + 7;
+}
+
 // The layout element at which Go's time.Parse fails, and the remaining text.
-std::pair<std::string_view, std::string_view> time_mismatch(std::string_view text) {
+std::pair<std::string_view, std::string_view> time_mismatch(std::string_view text, bool micro) {
   static constexpr std::array<std::string_view, 11> kLayout = {"2006", "-", "01", "-", "02", "T",
                                                                "15",   ":", "04", ":", "05"};
   std::string_view rest = text;
@@ -45,6 +50,7 @@ std::pair<std::string_view, std::string_view> time_mismatch(std::string_view tex
     }
     rest.remove_prefix(element.size());
   }
+  if (micro && !has_six_digit_fraction(rest)) return {".000000", rest};
   if (rest.starts_with('.') || rest.starts_with(',')) {
     std::size_t n = 1;
     while (n < rest.size() && rest[n] >= '0' && rest[n] <= '9') ++n;
@@ -59,27 +65,54 @@ std::string json_type_name(const Value& v, bool with_number) {
   return std::string(v.is_bool() ? "bool" : json_type(v));
 }
 
+// Removes the spaces around a quantity. Go does so before it decodes JSON's escapes, so tabs and
+// line breaks stay.
+std::string_view trim_unicode_spaces(std::string_view text) {
+  constexpr std::string_view kSpaces[] = {
+      " ",      "\u0085", "\u00A0", "\u1680", "\u2000", "\u2001", "\u2002", "\u2003", "\u2004",
+      "\u2005", "\u2006", "\u2007", "\u2008", "\u2009", "\u200A", "\u202F", "\u205F", "\u3000"};
+  const auto may_be_space = [](char c) { return static_cast<signed char>(c) <= ' '; };
+  while (!text.empty() && (may_be_space(text.front()) || may_be_space(text.back()))) {
+    const std::size_t before = text.size();
+    for (const std::string_view space : kSpaces) {
+      if (text.starts_with(space)) text.remove_prefix(space.size());
+      if (text.ends_with(space)) text.remove_suffix(space.size());
+    }
+    if (text.size() == before) break;
+  }
+  return text;
+}
+
 // Checks and canonicalises a value that is not null. Errors carry upstream's wording.
 Result<void> canonical_quantity(Value& v) {
-  std::string text = v.is_string()   ? std::string(v.as_string().view())
-                     : v.is_number() ? number_text(v)
-                                     : to_json(v);  // never a quantity: gives upstream's error
+  // A number is spelled as Go writes it. Other types give upstream's error.
+  const std::string text =
+      v.is_string() ? std::string(trim_unicode_spaces(v.as_string())) : to_json(v);
   SKIFF_TRY(std::string canonical, Quantity::canonicalize(text));
   if (!v.is_string() || v.as_string() != canonical) v = Value(canonical);
   return {};
 }
 
+// Go's zero time becomes null.
 Result<void> canonical_time(Value& v, bool micro) {
   if (!v.is_string())
     return bad_request("json: cannot unmarshal " + json_type_name(v, false) +
                        " into Go value of type string");
   const String& text = v.as_string();
   auto time = parse_time(text);
-  if (!time) {
-    auto [element, rest] = time_mismatch(text);
+  if (!time || (micro && !has_six_digit_fraction(text))) {
+    auto [element, rest] = time_mismatch(text, micro);
     return bad_request("parsing time \"" + text + "\" as \"2006-01-02T15:04:05" +
                        (micro ? ".000000" : "") + "Z07:00\": cannot parse \"" + std::string(rest) +
                        "\" as \"" + std::string(element) + "\"");
+  }
+  using std::chrono::sys_days, std::chrono::year;
+  // An offset can move a time into a year that no client could parse.
+  if (*time < sys_days(year(0) / 1 / 1) || *time >= sys_days(year(10'000) / 1 / 1))
+    return bad_request("parsing time \"" + text + "\": year out of range");
+  if (*time == sys_days(year(1) / 1 / 1)) {
+    v = Value();
+    return {};
   }
   std::string canonical = micro ? format_micro_time(*time) : format_time(*time);
   if (text != canonical) v = Value(canonical);
@@ -289,6 +322,7 @@ class Decoder {
       const Field& f = type.fields[at];
       DecodeFrame here{frame, f.name, 0, &type};
       SKIFF_CHECK(value(f.kind, &f, f.type, m.value, &here));
+      if (m.value.is_null()) continue;
       if (!f.has_pointer && !f.always && is_empty(f.kind, m.value)) continue;
       // An empty list of schemas, as in `items: []`, is no schema.
       if (f.kind == Kind::any && f.type && m.value.is_array() && m.value.empty()) continue;
@@ -400,7 +434,17 @@ class Decoder {
                                         " into Go value of type int32"};
   }
 
+  static bool is_byte(const Value& v) {
+    return v.is_null() || (v.is_int() && v.as_int() >= 0 && v.as_int() <= UINT8_MAX);
+  }
+
+  // Go reads base64, or a list of numbers.
   Result<void> bytes(const Field* field, Value& v, const DecodeFrame* frame) {
+    if (v.is_array() && std::ranges::all_of(v.items(), is_byte)) {
+      std::string raw;
+      for (const Value& item : v.items()) raw += static_cast<char>(item.as_int());
+      v = base64_encode(raw);
+    }
     if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, frame);
     const std::string_view text = v.as_string();
     SKIFF_TRY(const std::string decoded, base64_decode(text));

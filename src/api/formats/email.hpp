@@ -5,8 +5,7 @@
 
 namespace skiff::api {
 
-// Whether `text` is one mailbox, such as `a@b` or `A <a@b>`, or a group with one mailbox. Encoded
-// words in a name (RFC 2047) are not decoded.
+// Whether `text` is one mailbox, such as `a@b` or `A <a@b>`, or a group with one mailbox.
 bool is_email_address(std::string_view text);
 
 }  // namespace skiff::api

@@ -208,6 +208,7 @@ ErrorMessages network_errors(std::string_view s) {
   const auto network = Prefix::parse(s);
   if (!network) return cidr_errors(s);
   if (network->address.v4_mapped()) return {"must not have an IPv4-mapped IPv6 address"};
+  if (s.find("/0") < s.size() - 2) return {"must not have leading 0s in IP or prefix length"};
   if (network_of(*network) == *network) return {};
   return {"must not have bits set beyond the prefix length"};
 }

@@ -53,22 +53,34 @@ bool is_date_time(std::string_view text) {
                  next_token(rest, 't'));
 }
 
-bool is_time_unit(std::string_view unit) {
-  constexpr std::string_view kShort[] = {"ns", "us", "µs", "ms", "s", "m",
-                                         "h",  "hr", "d",  "w",  "wk"};
-  constexpr std::string_view kStems[] = {"nano", "micro", "milli", "sec",
-                                         "min",  "hour",  "day",   "week"};
-  return std::ranges::count(kShort, unit) > 0 ||
-         std::ranges::any_of(kStems, [&](auto stem) { return unit.starts_with(stem); });
+// A unit is one of the short names, or starts with the stem. Zero for other words.
+std::uint64_t nanoseconds_in(std::string_view unit) {
+  struct Unit {
+    std::string_view names[2];
+    std::string_view stem;
+    std::chrono::nanoseconds length;
+  };
+  constexpr Unit kUnits[] = {{{"ns"}, "nano", std::chrono::nanoseconds(1)},
+                             {{"us", "µs"}, "micro", std::chrono::microseconds(1)},
+                             {{"ms"}, "milli", std::chrono::milliseconds(1)},
+                             {{"s"}, "sec", std::chrono::seconds(1)},
+                             {{"m"}, "min", std::chrono::minutes(1)},
+                             {{"h", "hr"}, "hour", std::chrono::hours(1)},
+                             {{"d"}, "day", std::chrono::days(1)},
+                             {{"w", "wk"}, "week", std::chrono::weeks(1)}};
+  for (const Unit& u : kUnits) {
+    if (std::ranges::count(u.names, unit) > 0 || unit.starts_with(u.stem))
+      return static_cast<std::uint64_t>(u.length.count());
+  }
+  return 0;
 }
 
-// A duration of Go, or any text that contains a number and a unit, such as "3 days".
-bool is_duration(std::string_view text) {
-  if (parse_go_duration(text)) return true;
-  bool found = false;
+// Adds up every number that has a unit, and ignores the rest of the text.
+std::optional<std::chrono::nanoseconds> sum_of_units(std::string_view text) {
+  std::optional<std::uint64_t> sum;  // overflows as in Go
   while (!text.empty()) {
     take_while(text, std::not_fn(is_digit));
-    const std::string_view count = take_while(text, is_digit);
+    const auto count = parse_integer(take_while(text, is_digit));
     take_while(text,
                [](char c) { return std::string_view(" \t\n\f\r").find(c) != std::string::npos; });
     std::string unit = lower(take_while(text, is_ascii_letter));
@@ -76,10 +88,13 @@ bool is_duration(std::string_view text) {
       text.remove_prefix(kMicro.size());
       unit.append(kMicro).append(lower(take_while(text, is_ascii_letter)));
     }
-    if (!unit.empty() && !parse_integer(count)) return false;
-    found = found || is_time_unit(unit);
+    if (unit.empty()) continue;
+    if (!count) return std::nullopt;
+    if (const std::uint64_t length = nanoseconds_in(unit); length != 0)
+      sum = sum.value_or(0) + static_cast<std::uint64_t>(*count) * length;
   }
-  return found;
+  if (!sum) return std::nullopt;
+  return std::chrono::nanoseconds(static_cast<std::int64_t>(*sum));
 }
 
 // A name without dots may have a dash only as its second character.
@@ -173,7 +188,7 @@ struct Format {
 constexpr Format kFormats[] = {
     {"datetime", is_date_time},
     {"date", is_date},
-    {"duration", is_duration},
+    {"duration", [](std::string_view text) { return parse_openapi_duration(text).has_value(); }},
     {"byte", is_base64},
     {"uri", [](std::string_view text) { return RequestUri::parse(text).has_value(); }},
     {"email", is_email_address},
@@ -222,6 +237,11 @@ const Format* find(std::string_view format) {
 
 bool matches_regex(const std::string& pattern, std::string_view text) {
   return Regex::cached(pattern, RegexUse::schema)->partial_match(text);
+}
+
+std::optional<std::chrono::nanoseconds> parse_openapi_duration(std::string_view text) {
+  if (const Result<Duration> parsed = parse_go_duration(text)) return *parsed;
+  return string_formats::sum_of_units(text);
 }
 
 bool is_known_openapi_format(std::string_view format) {

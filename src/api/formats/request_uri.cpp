@@ -103,6 +103,7 @@ std::optional<RequestUri> RequestUri::parse(std::string_view text) {
     if (const std::size_t at = out.host.rfind('@'); at != text.npos) {
       if (!request_uri::is_user(out.host.substr(0, at))) return std::nullopt;
       out.host.remove_prefix(at + 1);
+      out.has_user = true;
     }
     if (!request_uri::is_host(out.scheme, out.host)) return std::nullopt;
   }

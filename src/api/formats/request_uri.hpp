@@ -10,6 +10,7 @@ namespace skiff::api {
 struct RequestUri {
   std::string_view scheme;
   std::string_view host;  // with the port
+  bool has_user = false;
 
   static std::optional<RequestUri> parse(std::string_view text);
 };

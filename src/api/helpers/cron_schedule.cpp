@@ -214,10 +214,16 @@ Result<Duration> parse_go_duration(std::string_view text) {
         parse_integer<std::uint64_t>(whole.empty() && !fraction.empty() ? "0" : whole);
     if (unit == kUnits.end() || !count || fraction.find('.') != fraction.npos) return bad;
     // Go rounds a fraction in this order, which can lose a nanosecond.
-    constexpr std::size_t kMaxDigits = 18;
-    fraction = fraction.substr(0, kMaxDigits);
-    const double step = static_cast<double>(unit->nanoseconds) / std::pow(10.0, fraction.size());
-    const double part = static_cast<double>(parse_integer(fraction).value_or(0)) * step;
+    double digits = 0, scale = 1;
+    std::int64_t exact = 0;
+    for (const char c : fraction) {
+      if (__builtin_mul_overflow(exact, 10, &exact) ||
+          __builtin_add_overflow(exact, c - '0', &exact))
+        break;
+      digits = static_cast<double>(exact);
+      scale *= 10;
+    }
+    const double part = digits * (static_cast<double>(unit->nanoseconds) / scale);
     if (*count > (limit - sum) / unit->nanoseconds) return bad;
     sum += *count * unit->nanoseconds + static_cast<std::uint64_t>(part);
     if (sum > limit) return bad;

@@ -1,6 +1,7 @@
 // Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
+#include "formats/request_uri.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -10,22 +11,29 @@
 namespace skiff::api {
 namespace {
 
+// An empty query or fragment is permitted.
+void check_webhook_url(FieldErrors& errors, const Path& path, std::string_view url) {
+  std::string_view fragment = url;
+  const std::string_view request = next_token(fragment, '#');
+  const auto uri = RequestUri::parse(request);
+  if (!uri || !iequals(uri->scheme, "https")) {
+    return errors.invalid(path, url,
+                          lower(url).starts_with("https:")
+                              ? "url must be a valid URL; desired format: https://host[/path]"
+                              : "'https' is the only allowed URL scheme; desired format: "
+                                "https://host[/path]");
+  }
+  if (uri->host.empty()) errors.invalid(path, url, "host must be specified");
+  if (uri->has_user || request.find('?') < request.size() - 1 || !fragment.empty())
+    errors.invalid(path, url, "a user, a query or a fragment are not permitted in the URL");
+}
+
 // `config` is the WebhookClientConfig of admissionregistration.k8s.io or apiextensions.k8s.io.
 template <class Config>
 void validate_webhook_client(FieldErrors& errors, const Path& path, Config config) {
-  constexpr std::string_view kScheme = "https://";
   if (config.has_url() == config.has_service())
     return errors.required(path, "exactly one of url or service is required");
-  const auto& url = config.url();
-  if (config.has_url() && !lower(url).starts_with(kScheme))
-    errors.invalid(child(path, "url"), url,
-                   "'https' is the only allowed URL scheme; desired format: https://host[/path]");
-  const std::size_t host_end = url.find('/', kScheme.size());
-  if (url.find_first_of("?#") != std::string::npos || url.find('@') < host_end)
-    errors.invalid(child(path, "url"), url,
-                   "a user, a query or a fragment are not permitted in the URL");
-  if (config.has_url() && std::min(host_end, url.size()) == kScheme.size())
-    errors.invalid(child(path, "url"), url, "host must be specified");
+  if (config.has_url()) check_webhook_url(errors, child(path, "url"), config.url());
   const auto& url_path = config.service().path();
   if (url_path.empty()) return;
   const Path here = child(path, "service.path");

@@ -225,17 +225,16 @@ Result<std::string> base64_decode(std::string_view text) {
   static constexpr auto kValues = values_of(kStandard);
   Decoder out;
   std::size_t digits = 0;
-  std::size_t group = 0;  // where the four digits that are being read begin
   std::size_t i = out.add_groups(text, kValues);
   for (; (i = skip_line_breaks(text, i)) < text.size(); ++i) {
     const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
     if (value < 0) break;
-    if (digits++ % 4 == 0) group = i;
+    ++digits;
     out.add(value);
   }
   const std::size_t last = digits % 4;  // digits of the group that was not filled
   if (i == text.size()) {
-    if (last != 0) return illegal_base64_error(group);
+    if (last != 0) return illegal_base64_error(i - last);
     return out.take();
   }
   if (text[i] != '=' || last < 2) return illegal_base64_error(i);

@@ -55,7 +55,7 @@ TEST_CASE("decoding produces Go's canonical form") {
        R"({"spec":{"hard":{"cpu":"0.5","memory":"1024Mi","pods":10}}})",
        R"({"metadata":{},"spec":{"hard":{"cpu":"500m","memory":"1Gi","pods":"10"}},"status":{}})"},
       {"times", "coordination.k8s.io", "Lease",
-       R"({"metadata":{"creationTimestamp":"2026-01-02T04:04:05+01:00"},"spec":{"renewTime":"2026-01-02T03:04:05Z"}})",
+       R"({"metadata":{"creationTimestamp":"2026-01-02T04:04:05+01:00"},"spec":{"renewTime":"2026-01-02T04:04:05.000000+01:00"}})",
        R"({"metadata":{"creationTimestamp":"2026-01-02T03:04:05Z"},"spec":{"renewTime":"2026-01-02T03:04:05.000000Z"}})"},
       {"null elements become zero", "rbac.authorization.k8s.io", "Role",
        R"({"metadata":{},"rules":[{"verbs":["get",null],"resources":[]}]})",
