@@ -11,7 +11,7 @@ from pods import PRIVILEGED, runtime_class, start_pods
 @pytest.fixture(scope="module")
 def server():
     server = Server(name="node")
-    return server.start_node(*server.kubelet_config(seccompDefault=True, allowedUnsafeSysctls=["net.core.*"]))
+    return server.start_node(*server.kubelet_config(seccompDefault=True, allowedUnsafeSysctls=["net.*"]))
 
 
 def test_seccomp_applies_unless_the_pod_opts_out(server):
@@ -38,6 +38,7 @@ def test_timed_out_probe_leaves_no_processes(api):
     wait_for("their end", lambda: not process_with("/bin/sleep", "1001"))
 
 
-def test_an_allowed_unsafe_sysctl_is_set(server):
-    spec = {"securityContext": {"sysctls": [{"name": "net.core.somaxconn", "value": "777"}]}}
-    assert server.run_script(BUSYBOX, "cat /proc/sys/net/core/somaxconn", spec=spec) == "777"
+@pytest.mark.parametrize("name", ["net.core.somaxconn", "net.ipv4.neigh.eth0.gc_stale_time"])
+def test_an_allowed_unsafe_sysctl_is_set(server, name):
+    spec = {"securityContext": {"sysctls": [{"name": name, "value": "777"}]}}
+    assert server.run_script(BUSYBOX, f"cat /proc/sys/{name.replace('.', '/')}", spec=spec) == "777"

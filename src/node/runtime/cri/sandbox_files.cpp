@@ -22,6 +22,7 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/shim.hpp"
+#include "spec/oci_config.hpp"
 #include "steps.hpp"
 
 // cmake/shim_image.c defines these in the static binary. In other programs, they are null.
@@ -101,12 +102,7 @@ Result<std::string> shim_plan(const SandboxContext& s) {
     add_pod_network_sysctls(steps, s.config);
   }
   for (const auto& [name, value] : s.config.sysctls) {
-    // A slash in a name stands for a dot in the kernel's: net.ipv4.conf.eth0/100.forwarding.
-    std::string path = name;
-    for (char& c : path) {
-      if (c == '.' || c == '/') c = c == '.' ? '/' : '.';
-    }
-    steps.begin(Step::write).text("/proc/sys/" + path).text(value);
+    if (!is_interface_sysctl(name)) steps.begin(Step::write).text(sysctl_path(name)).text(value);
   }
   protocol::Frame frame(protocol::Type::hello, 0);
   SKIFF_TRY(const std::string plan, steps.finish());

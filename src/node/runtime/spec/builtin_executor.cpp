@@ -108,6 +108,9 @@ class PlanCompiler {
   Result<LaunchPlan> container() {
     begin(config_.process);
     SKIFF_CHECK(namespaces());
+    for (const auto& [name, value] : config_.sysctls) {
+      steps_.begin(Step::write).text(sysctl_path(name)).text(value);
+    }
     if (!userns_path_.empty())
       steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
     open_binds();

@@ -187,6 +187,12 @@ bool is_within(const std::string& path, const std::string& directory) {
   return path == directory || path.starts_with(directory + "/");
 }
 
+bool is_interface_sysctl(std::string_view name) {
+  const auto parts = split(name, '.');
+  return parts.size() == 5 && parts[0] == "net" && (parts[2] == "conf" || parts[2] == "neigh") &&
+         parts[3] != "all" && parts[3] != "default" && parts[3] != "lo";
+}
+
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   std::vector<std::string> out = !c.command.empty() ? c.command : c.image_config.entrypoint;
   // ENTRYPOINT [""] clears the entrypoint of a base image.
@@ -228,6 +234,9 @@ Result<oci::Spec> make_oci_config(const OciInputs& in) {
   out.read_only_root = security.read_only_root;
   SKIFF_TRY(out.mounts, all_mounts(in));
   out.namespaces = namespaces(in);
+  for (const auto& [name, value] : in.sandbox->sysctls) {
+    if (is_interface_sysctl(name)) out.sysctls[name] = value;
+  }
   if (!in.userns_path.empty())
     out.uid_mappings = {{0, in.sandbox->host_id_base, SandboxConfig::id_mapping_size}};
   out.gid_mappings = out.uid_mappings;

@@ -52,4 +52,8 @@ bool is_within(const std::string& path, const std::string& directory);
 // Effective command line: CRI's rules for command, args, entrypoint and cmd. invalid when empty.
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c);
 
+// Whether it belongs to an interface such as eth0. That does not exist yet when the sandbox starts,
+// so the containers set these.
+bool is_interface_sysctl(std::string_view name);
+
 }  // namespace skiff::runtime

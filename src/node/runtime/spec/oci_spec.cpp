@@ -44,6 +44,14 @@ void Hook::json_fields(api::JsonFields& f) {
   if (timeout_seconds <= 0) f.fail("must have a positive timeout");
 }
 
+std::string sysctl_path(std::string name) {
+  // A slash in a name stands for a dot in the kernel's: net.ipv4.conf.eth0/100.forwarding.
+  for (char& c : name) {
+    if (c == '.' || c == '/') c = c == '.' ? '/' : '.';
+  }
+  return "/proc/sys/" + name;
+}
+
 namespace oci {
 
 std::vector<shim::HookCall> hook_calls(const Spec& spec, Hook::Stage stage,
@@ -116,6 +124,7 @@ void json_fields(api::JsonFields& f, Spec& spec) {
   f("annotations", spec.annotations);
   api::JsonFields os = f.object("linux");
   os("namespaces", spec.namespaces);
+  os.omit_empty("sysctl", spec.sysctls);
   os.omit_empty("uidMappings", spec.uid_mappings);
   os.omit_empty("gidMappings", spec.gid_mappings);
   os("cgroupsPath", spec.cgroups_path);

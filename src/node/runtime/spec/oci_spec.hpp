@@ -19,6 +19,9 @@ struct HostDevice {
   std::string access = "rwm";
 };
 
+// The file of a sysctl.
+std::string sysctl_path(std::string name);
+
 namespace oci {
 
 using Strings = std::vector<std::string>;
@@ -59,6 +62,7 @@ struct Spec {
   std::vector<Mount> mounts;
   StringMap annotations;
   std::vector<Namespace> namespaces;
+  StringMap sysctls;
   std::vector<IdMapping> uid_mappings, gid_mappings;
   std::string cgroups_path, mount_label;
   std::vector<sys::DeviceRule> device_rules;
