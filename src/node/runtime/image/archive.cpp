@@ -30,12 +30,17 @@ Error archive_error(archive* a, std::string_view what) {
   return {Code::invalid, fmt::format("{}: {}", what, text == nullptr ? "corrupt archive" : text)};
 }
 
+namespace {
+
+// As stored, whatever the encoding. This relies on the "C" locale: under a UTF-8 locale, libarchive
+// would normalize names to NFC.
 std::string entry_name(archive_entry* entry) {
   if (const char* raw = archive_entry_pathname(entry); raw != nullptr) return raw;
   const char* utf8 = archive_entry_pathname_utf8(entry);
   return utf8 == nullptr ? "" : utf8;
 }
 
+// Null unless it is a hard link.
 const char* entry_hard_link(archive_entry* entry) {
   const char* raw = archive_entry_hardlink(entry);
   return raw != nullptr ? raw : archive_entry_hardlink_utf8(entry);
@@ -46,8 +51,6 @@ std::string entry_symlink(archive_entry* entry) {
   const char* utf8 = archive_entry_symlink_utf8(entry);
   return utf8 == nullptr ? "" : utf8;
 }
-
-namespace {
 
 constexpr std::size_t kMaxDocumentBytes = 64U << 20U;  // all of one archive's documents together
 constexpr std::uint64_t kMaxArchiveEntries = 100'000;

@@ -13,7 +13,6 @@
 #include "skiff/node/runtime/images.hpp"
 
 struct archive;
-struct archive_entry;
 
 namespace skiff::runtime {
 
@@ -25,11 +24,6 @@ using ArchiveReader = std::unique_ptr<archive, ArchiveDeleter>;
 // Enables gzip, zstd, xz and bzip2, but no filter for which libarchive runs an external program.
 void add_filters(archive* a);
 Error archive_error(archive* a, std::string_view what);
-// As stored, whatever the encoding. This relies on the "C" locale: under a UTF-8 locale, libarchive
-// would normalize names to NFC.
-std::string entry_name(archive_entry* entry);
-const char* entry_hard_link(archive_entry* entry);  // null unless it is a hard link
-std::string entry_symlink(archive_entry* entry);
 
 // One image of an archive: its documents, and where in the archive its layers are.
 struct ArchivedImage {

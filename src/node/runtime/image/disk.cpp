@@ -37,9 +37,14 @@ std::string replaced_prefix() {
   return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
 }
 
-// The sum of the entries' hashes, so that their order does not matter.
-std::string layer_checksum(const std::string& layer, LayerCheck check) {
-  std::uint64_t sum = 0;
+// Each is the sum of the entries' hashes, so that their order does not matter.
+struct LayerChecksums {
+  std::string metadata;
+  std::string content;  // only for LayerCheck::content
+};
+
+LayerChecksums layer_checksums(const std::string& layer, LayerCheck check) {
+  std::uint64_t metadata = 0, content = 0;
   std::vector<char> buffer(128U << 10U);
   for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
     std::uint64_t hash = 0;
@@ -52,23 +57,28 @@ std::string layer_checksum(const std::string& layer, LayerCheck check) {
       add(fmt::format("{} {} {}", st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec));
     }
     if (S_ISLNK(st.st_mode)) add(links_in(AT_FDCWD, "")(file).value_or(""));
-    if (check == LayerCheck::content) {
-      for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
-      add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
-      const UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_CLOEXEC) : -1);
-      for (ssize_t n = 0; fd && (n = ::read(fd.get(), buffer.data(), buffer.size())) > 0;) {
-        add({buffer.data(), static_cast<std::size_t>(n)});
-      }
+    metadata += hash;
+    if (check != LayerCheck::content) return;
+    for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
+    add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
+    // Updating the access time would write each inode once more.
+    UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_NOATIME | O_CLOEXEC) : -1);
+    if (!fd && S_ISREG(st.st_mode)) fd.reset(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
+    for (off_t left = st.st_size; fd && left > 0;) {
+      const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
+      if (n <= 0) break;
+      add({buffer.data(), static_cast<std::size_t>(n)});
+      left -= n;
     }
-    sum += hash;
+    content += hash;
   });
-  return fmt::format("{:016x}", sum);
+  return {fmt::format("{:016x}", metadata), fmt::format("{:016x}", content)};
 }
 
 // The file checksums/ID: three fields.
 struct LayerRecord {
   std::uint64_t size = 0;
-  std::string metadata, content;  // layer_checksum()
+  std::string metadata, content;  // LayerChecksums
 };
 
 LayerRecord read_layer_record(const std::string& path) {
@@ -269,8 +279,9 @@ bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
   const LayerRecord record = read_layer_record(record_path(id));
   const std::string path = layer_path(id);
   if (::access(path.c_str(), F_OK) != 0 || needs_owners(path)) return false;
-  return layer_checksum(path, check) ==
-             (check == LayerCheck::content ? record.content : record.metadata) ||
+  const LayerChecksums sums = layer_checksums(path, check);
+  return (check == LayerCheck::content ? sums.content == record.content
+                                       : sums.metadata == record.metadata) ||
          (cache_ && has_unknown_owners(path));
 }
 
@@ -312,9 +323,8 @@ Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill
 // replaced if it differs.
 Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer& layer) const {
   const std::string target = layer_path(layer.diff_id);
-  const std::string content = layer_checksum(staging, LayerCheck::content);
-  const std::string record =
-      fmt::format("{} {} {}\n", layer.size, layer_checksum(staging, LayerCheck::metadata), content);
+  const auto [metadata, content] = layer_checksums(staging, LayerCheck::content);
+  const std::string record = fmt::format("{} {} {}\n", layer.size, metadata, content);
   // Written beside the staging directory, since two threads may store the same layer.
   const std::string new_record = staging + ".record";
   const UniqueFd file(::open(new_record.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
@@ -326,8 +336,8 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
   };
   const bool exists = ::access(target.c_str(), F_OK) == 0;
   if (exists && cache_ && has_unknown_owners(target)) return {};
-  const bool is_same =
-      exists && !needs_owners(target) && layer_checksum(target, LayerCheck::content) == content;
+  const bool is_same = exists && !needs_owners(target) &&
+                       layer_checksums(target, LayerCheck::content).content == content;
   // Other stores use a layer as soon as it is in the cache, also after a power cut.
   if (cache_ && !is_same) SKIFF_CHECK(sync_file_system(staging));
   if (!is_same || files::read_or_empty(record_path(layer.diff_id)) != record) {
@@ -354,12 +364,20 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& digest, const UnpackLimits& limits) const {
   return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
+    // Hashed here, which is in parallel with the child's work.
+    Sha256 hash;
+    const ByteSource hashed = [&] {
+      auto bytes = source();
+      if (bytes && !digest.empty()) hash.update({bytes->data(), bytes->size()});
+      if (cache_ && !digest.empty()) cache_->report_progress(digest);
+      return bytes;
+    };
     SKIFF_TRY(const UnpackedLayer layer, confined_
-                                             ? unpack_layer_confined(source, jail, limits)
-                                             : unpack_layer(source, jail + kJailedLayer, limits));
-    if (!digest.empty() && layer.digest != digest) {
+                                             ? unpack_layer_confined(hashed, jail, limits)
+                                             : unpack_layer(hashed, jail + kJailedLayer, limits));
+    if (const std::string actual = hash.finish(); !digest.empty() && actual != digest) {
       return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
-                                 digest, layer.digest));
+                                 digest, actual));
     }
     if (layer.diff_id != diff_id) {
       return invalid(
@@ -376,11 +394,7 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  const ByteSource source = [&, read = read_from(fd.get())] {
-    if (cache_) cache_->report_progress(digest);
-    return read();
-  };
-  return unpack(source, diff_id, digest, limits);
+  return unpack(read_from(fd.get()), diff_id, digest, limits);
 }
 
 std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {

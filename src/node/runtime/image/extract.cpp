@@ -61,26 +61,31 @@ bool allowed_xattr(std::string_view name) {
 
 // Owners and attributes that need more privilege or another file system are left out: the file
 // works without them. Never follows a symlink (CVE-2021-32760).
+// If the entry is open, `fd` saves the lookups of its name.
 Result<void> set_meta(const UniqueFd& root, int directory, const std::string& name, mode_t type,
-                      const FileMeta& meta) {
+                      const FileMeta& meta, int fd = -1) {
   // The owner comes first, because changing it clears set-user-ID and capabilities.
-  if (::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0 &&
-      (meta.uid != 0 || meta.gid != 0)) {
+  const int owned =
+      fd >= 0 ? ::fchown(fd, meta.uid, meta.gid)
+              : ::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW);
+  if (owned != 0 && (meta.uid != 0 || meta.gid != 0)) {
     set_layer_flag(root.get(), kLostOwnersFlag);
   }
   if (!meta.xattrs.empty() && (S_ISREG(type) || S_ISDIR(type))) {
-    const UniqueFd fd(::openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
+    const UniqueFd file(::openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
     for (const auto& [key, value] : meta.xattrs) {
-      if (allowed_xattr(key)) ::fsetxattr(fd.get(), key.c_str(), value.data(), value.size(), 0);
+      if (allowed_xattr(key)) ::fsetxattr(file.get(), key.c_str(), value.data(), value.size(), 0);
     }
   }
   // A directory must stay writable until finish() if this process cannot override permissions.
   const mode_t mode = (meta.mode & 07777U) | (S_ISDIR(type) && ::geteuid() != 0 ? S_IRWXU : 0U);
-  if (!S_ISLNK(type) && ::fchmodat(directory, name.c_str(), mode, 0) != 0) {
+  if (!S_ISLNK(type) &&
+      (fd >= 0 ? ::fchmod(fd, mode) : ::fchmodat(directory, name.c_str(), mode, 0)) != 0) {
     return unpack_error("setting the mode", name);
   }
   const timespec times[2] = {meta.modified, meta.modified};
-  if (::utimensat(directory, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
+  if ((fd >= 0 ? ::futimens(fd, times)
+               : ::utimensat(directory, name.c_str(), times, AT_SYMLINK_NOFOLLOW)) != 0) {
     return unpack_error("setting times", name);
   }
   return {};
@@ -191,13 +196,21 @@ Result<void> Extractor::add_directory(const std::string& path, const FileMeta& m
 
 Result<void> Extractor::add_file(const std::string& path, const FileMeta& meta,
                                  const std::function<Result<void>(int)>& write) {
-  SKIFF_TRY(const Entry at, replace(path));
-  UniqueFd fd(::openat(at.directory, at.name.c_str(),
-                       O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600));
+  SKIFF_TRY(const Entry at, open_parent(path));
+  const auto create = [&] {
+    return ::openat(at.directory, at.name.c_str(),
+                    O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+  };
+  UniqueFd fd(create());
+  if (!fd && errno == EEXIST) {
+    SKIFF_CHECK(replace(path));  // `at` stays valid, as in add_directory()
+    fd.reset(create());
+  }
   if (!fd) return unpack_error("creating it", path);
   SKIFF_CHECK(write(fd.get()));
+  SKIFF_CHECK(set_meta(root_, at.directory, at.name, S_IFREG, meta, fd.get()));
   if (::close(fd.release()) != 0) return unpack_error("closing it", path);
-  return set_meta(root_, at.directory, at.name, S_IFREG, meta);
+  return {};
 }
 
 Result<void> Extractor::add_symlink(const std::string& path, const std::string& target,

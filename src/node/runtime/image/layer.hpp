@@ -21,12 +21,12 @@ namespace skiff::runtime {
 using ByteSource = std::function<Result<std::span<const char>>()>;
 
 struct UnpackedLayer {
-  std::string digest;      // sha256 hex of the blob, which may be compressed
-  std::string diff_id;     // sha256 hex of the tar inside
+  std::string diff_id;     // sha256 hex of the tar, once decompressed
   std::uint64_t size = 0;  // bytes of file content
 };
 
-// `directory` exists and is empty. Plain tar, gzip, zstd, xz or bzip2. Blocking.
+// `directory` exists and is empty. Plain tar, gzip, zstd, xz or bzip2. Reads all of `source` if it
+// succeeds. Blocking.
 Result<UnpackedLayer> unpack_layer(const ByteSource& source, const std::string& directory,
                                    const UnpackLimits& limits);
 

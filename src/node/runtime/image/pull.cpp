@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "image/early_unpack.hpp"
 #include "image/state.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
@@ -61,10 +62,10 @@ bool is_retryable(const Error& e) {
          e.code == Code::too_many_requests;
 }
 
-// Writes a response body to the partial download file.
+// Writes a response body to the partial download file. `early` may be null.
 Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                            std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
-                           std::string path, std::uint64_t downloaded_bytes) {
+                           std::string path, std::uint64_t downloaded_bytes, EarlyUnpack* early) {
   // Some servers send the requested range with status 200.
   const std::string_view range = stream->headers().get("Content-Range");
   bool truncate =
@@ -74,6 +75,7 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
   bool ended = stream->status() == 416;
   while (!ended) {
     std::string data;
+    data.reserve(kWriteChunkBytes + (64U << 10U));
     std::optional<Error> read_error;
     while (data.size() < kWriteChunkBytes && !ended) {
       auto piece = co_await with_timeout(*fetch->state->env.clock, kStallTimeout,
@@ -90,12 +92,14 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       co_return invalid(fmt::format("received more than the expected {} bytes", layer.size));
     }
     const bool overwrite = std::exchange(truncate, false);
+    if (early != nullptr && overwrite) early->before_overwrite();
     auto written = co_await fetch->state->env.blocking->run([&] {
       const auto& cache = fetch->state->disk.cache();
       if (cache) cache->report_progress(sha256_digest_hex(layer.digest));
       return write_chunk(path, data, overwrite);
     });
     if (!written) co_return written.error();
+    if (early != nullptr) early->after_write();
     fetch->record_progress(layer.digest, downloaded_bytes);
     // Keep the partial download, so that the next attempt can resume it.
     if (read_error) co_return *read_error;
@@ -117,7 +121,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(std::shared_pt
 }
 
 Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string url,
-                                  std::string path) {
+                                  std::string path, EarlyUnpack* early) {
   auto& state = *fetch->state;
   Backoff backoff(500ms, 2s);
   const auto measure = [path] { return size_of(path); };
@@ -130,7 +134,7 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
     Result<void> done;
     auto stream = co_await request_layer(fetch, layer.digest, url, offset);
     if (stream) {
-      done = co_await receive(fetch, std::move(*stream), layer, path, offset);
+      done = co_await receive(fetch, std::move(*stream), layer, path, offset, early);
     } else {
       done = stream.error();
     }
@@ -158,16 +162,19 @@ Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor 
     co_return Error{Code::not_found, "no layer data to request from peers"};
   SKIFF_CO_TRY(auto stream, co_await state.peers(fetch->origin.repository, std::move(digests),
                                                  downloaded_bytes));
-  co_return co_await receive(fetch, std::move(stream), layer, path, downloaded_bytes);
+  co_return co_await receive(fetch, std::move(stream), layer, path, downloaded_bytes, nullptr);
 }
 
-// Verifies and unpacks the downloaded layer.
+// Verifies and unpacks the downloaded layer, unless that has had the result `early`.
 Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigests digests,
-                                       std::string path) {
+                                       std::string path,
+                                       std::optional<Result<NewLayer>> early = {}) {
   auto& state = *fetch->state;
   const CompressedLayerRetention retention = state.compressed_layer_retention();
-  auto unpack = [disk = state.disk, path, digests, retention, limits = state.options.limits] {
-    auto unpacked = disk.unpack_file(path, digests.diff_id, digests.digest, limits);
+  auto unpack = [disk = state.disk, path, digests, retention, early,
+                 limits = state.options.limits] {
+    auto unpacked =
+        early ? *early : disk.unpack_file(path, digests.diff_id, digests.digest, limits);
     if (unpacked) {
       disk.keep_compressed(path, digests, retention);
     } else {
@@ -183,7 +190,7 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigest
 Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                        LayerDigests digests, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
-    Result<void> done = co_await download_layer(fetch, layer, url, path);
+    Result<void> done = co_await download_layer(fetch, layer, url, path, nullptr);
     if (done) {
       auto unpacked_layer = co_await unpack_download(fetch, digests, path);
       if (unpacked_layer || unpacked_layer.error().code != Code::invalid) co_return unpacked_layer;
@@ -213,11 +220,23 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
     }
     fetch->record_progress(layer.digest, 0);
   }
-  const Result<void> downloaded = co_await download_layer(fetch, layer, "", path);
+  // Slow downloads must not take all threads, so only a few are unpacked as they arrive.
+  std::optional<EarlyUnpack> early;
+  if (!state.imports.is_inline() && state.early_unpacks < state.options.parallel_layers) {
+    early.emplace(path, [disk = state.disk, digests, limits = state.options.limits](auto& source) {
+      return disk.unpack(source, digests.diff_id, digests.digest, limits);
+    });
+    ++state.early_unpacks;
+  }
+  const ScopeExit release([&] { state.early_unpacks -= early ? 1 : 0; });
+  const Result<void> downloaded =
+      co_await download_layer(fetch, layer, "", path, early ? &*early : nullptr);
+  std::optional<Result<NewLayer>> unpacked;
+  if (early) unpacked = co_await early->result(downloaded.has_value());
   if (!downloaded) {
     co_return co_await fetch_from_urls(fetch, layer, digests, path, downloaded.error());
   }
-  co_return co_await unpack_download(fetch, digests, path);
+  co_return co_await unpack_download(fetch, digests, path, std::move(unpacked));
 }
 
 // Fetches the layer unless another pull, of this or another process, has done so meanwhile.

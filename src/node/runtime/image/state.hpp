@@ -181,6 +181,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Mutex removal_mutex{env.executor};
   Mutex builtin_mutex{env.executor};
   std::optional<BlockingPool> layer_pool;                        // see layer_threads()
+  std::size_t early_unpacks = 0;                                 // EarlyUnpack objects
   std::map<std::string, Builtin> builtins;                       // by full tag
   std::map<std::string, Image> ready_builtins;                   // created, by full tag
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring

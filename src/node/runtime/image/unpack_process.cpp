@@ -2,7 +2,7 @@
 // extractor reaches neither the host's files nor the server's memory.
 //
 // The child reads the layer from a socket and writes one of these to a pipe:
-//   ok DIGEST DIFF_ID SIZE
+//   ok DIFF_ID SIZE
 //   CODE MESSAGE
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -45,9 +45,11 @@ sys::SeccompProfile unpack_profile() {
   allow(split_nonempty<std::string>(
       "read write pwrite64 openat close fstat newfstatat getdents64 readlinkat mkdirat symlinkat "
       "linkat unlinkat fchownat fchmod fchmodat utimensat ftruncate fsetxattr fremovexattr brk "
-      "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group "
+      "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group fchown "
+      "sync_file_range "
       // Their equivalents on 32-bit ARM.
-      "statx utimensat_time64 ftruncate64 futex_time64 geteuid32 clock_gettime64",
+      "statx utimensat_time64 ftruncate64 futex_time64 geteuid32 clock_gettime64 fchown32 "
+      "arm_sync_file_range",
       " "));
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
   // For the runtime. UBSan writes to a pipe to find out whether memory is readable.
@@ -118,8 +120,8 @@ Result<void> send_layer(const ByteSource& source, int socket) {
 Result<UnpackedLayer> parse_report(std::string_view report, int status) {
   const std::string_view first = next_token(report, ' ');
   const auto fields = split_nonempty<std::string>(report, " ");
-  if (first == "ok" && fields.size() == 3) {
-    return UnpackedLayer{fields[0], fields[1], parse_integer<std::uint64_t>(fields[2]).value_or(0)};
+  if (first == "ok" && fields.size() == 2) {
+    return UnpackedLayer{fields[0], parse_integer<std::uint64_t>(fields[1]).value_or(0)};
   }
   if (const auto code = parse_integer<std::uint8_t>(first);
       code && *code < static_cast<std::uint8_t>(Code::canceled)) {
@@ -152,7 +154,7 @@ int unpack_main(int argc, char** argv) {
   };
   const auto layer = run();
   const std::string report =
-      layer ? fmt::format("ok {} {} {}", layer->digest, layer->diff_id, layer->size)
+      layer ? fmt::format("ok {} {}", layer->diff_id, layer->size)
             : fmt::format("{} {}", static_cast<int>(layer.error().code), layer.error().message);
   (void)files::write_all(STDOUT_FILENO, report.substr(0, kMaxReportBytes), "the report");
   ::_exit(0);  // exit handlers would need more system calls

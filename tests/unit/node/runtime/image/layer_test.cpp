@@ -1,5 +1,6 @@
 #include "image/layer.hpp"
 
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -10,7 +11,10 @@
 
 #include "fixture.hpp"
 #include "image/digest.hpp"
+#include "image/disk.hpp"
 #include "image/extract.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "support/source_path.hpp"
 
 namespace layer_test {
 
@@ -42,7 +46,44 @@ struct stat lstat_of(const fs::path& path) {
   return s;
 }
 
+// In the form of tests/upstream/go/layers.
+std::string list_entries(const fs::path& layer) {
+  std::vector<std::string> entries;
+  for (const fs::path& path : fs::directory_iterator(layer)) {
+    if (path.filename() == "first") continue;
+    const struct stat st = lstat_of(path);
+    std::string kind = S_ISDIR(st.st_mode) ? "dir" : "pipe", content;
+    if (S_ISREG(st.st_mode)) std::tie(kind, content) = std::pair("file", text_of(path));
+    if (S_ISLNK(st.st_mode)) std::tie(kind, content) = std::pair("link", fs::read_symlink(path));
+    char attribute[16] = {};
+    ::lgetxattr(path.c_str(), "user.a", attribute, sizeof attribute - 1);
+    entries.push_back(fmt::format("\"/{}\" {} {:o} {}.{} {:.8} {}@{}:{}", path.filename().string(),
+                                  kind, st.st_mode & 07777, st.st_mtim.tv_sec, st.st_mtim.tv_nsec,
+                                  sha256_hex(content), attribute, st.st_uid, st.st_gid));
+  }
+  std::ranges::sort(entries);
+  return join(entries, ";");
+}
+
 }  // namespace
+
+TEST_CASE("layers are read as in Go") {
+  if (!can_set_owners()) SKIP("needs root: owners");
+  const char* other = std::getenv("SKIFF_LAYERS");
+  std::ifstream in(other ? other
+                         : test::source_path("tests/unit/node/runtime/image/testdata/layers.txt"));
+  int number = 0;
+  for (std::string line; std::getline(in, line); ++number) {
+    std::string_view fields = line;
+    const std::string oddity(next_token(fields, '|'));
+    const Scratch to;
+    const auto layer = unpack(*base64_decode(next_token(fields, '|')), to.path);
+    const std::string cause = layer ? "" : layer.error().message;
+    CAPTURE(number, oddity, cause);
+    CHECK((layer ? list_entries(to.path) : "refused") == std::string(fields));
+  }
+  CHECK(number > 0);
+}
 
 TEST_CASE("untrusted paths") {
   struct Case {
@@ -78,7 +119,6 @@ TEST_CASE("plain and compressed layers are unpacked with their digests") {
     const Scratch to;
     const auto layer = unpack(*bytes, to.path);
     REQUIRE(layer.has_value());
-    CHECK(layer->digest == sha256_hex(*bytes));
     if (bytes == &tar) CHECK(layer->diff_id == sha256_hex(tar));
     CHECK(layer->size == 2 + std::string("é").size());
     CHECK(text_of(to.path / "bin/tool") == "#!");

@@ -304,6 +304,17 @@ TEST_CASE("platform selection for multi-platform images") {
   CHECK(choose_platform({no_v7[0], all[4]}, "arm") == nullptr);
 }
 
+TEST_CASE("a manifest's layers do not include its other content") {
+  const auto entry = [](const char* type) {
+    return std::string(R"({"mediaType": ")") + type + R"(", "digest": "sha256:)" + kHex + "\"}";
+  };
+  const auto manifest = parse_manifest("{\"config\": " + entry("") + ", \"layers\": [" +
+                                       entry("application/vnd.in-toto+json") + ", " +
+                                       entry("application/vnd.oci.image.layer.v1.tar+zstd") + "]}");
+  REQUIRE(manifest.has_value());
+  CHECK(manifest->layers.size() == 1);
+}
+
 TEST_CASE("pull secrets may have an API prefix, capitalized names and wrapped base64") {
   Keyring keys;
   REQUIRE(
