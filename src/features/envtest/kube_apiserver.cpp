@@ -226,6 +226,9 @@ Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   use_upstream_defaults(line, o.access);
   o.access.settings.authentication.anonymous = a.anonymous;
   SKIFF_TRY(o.api.is_disabled, disabled_by_runtime_config(a.runtime_config));
+  // Upstream's round trips to etcd leave a controller time to find a terminating pod in its cache.
+  // Tests rely on that, since without a scheduler and a kubelet most pods are removed at once.
+  o.api.deletion_pause = std::chrono::milliseconds(20);
   SKIFF_CHECK(choose_credentials(a, o));
   SKIFF_CHECK(choose_store(a, o));
   if (a.advertise_address && !a.advertise_address->unspecified())

@@ -207,6 +207,8 @@ struct Options {
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
+  // Between the two writes that mark a pod as terminating and remove it in one request.
+  Duration deletion_pause = Duration::zero();
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins

@@ -191,6 +191,8 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
   // The first step was permitted, and a new leader would not repeat it.
   context.recheck_access = nullptr;
   context.leadership = nullptr;
+  if (const Duration pause = core->options.deletion_pause; pause > Duration::zero())
+    co_await core->env.clock->sleep_for(pause);
   const auto deleted =
       co_await write_one(core, std::move(rest), std::move(context), Origin::continuation);
   if (deleted) co_return co_await write_result(core, target, plan, deleted->item);

@@ -19,7 +19,9 @@ Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
 // The writes that start() begins wait in a validating hook until finish().
 // Meanwhile, the other methods write through the leader.
 struct Server final : Fixture {
-  Server() { add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}"); }
+  explicit Server(const registry::Options& options = {}) : Fixture(options) {
+    add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}");
+  }
 
   void start(Type type, const client::Ref& ref, const std::string& body, std::string uid = "") {
     std::vector<client::Write> writes(1);
@@ -224,6 +226,19 @@ TEST_CASE("race: writes far below a quota do not conflict") {
     CHECK(result.has_value());
   }
   CHECK(s.webhook.slow_calls == 50);
+}
+
+TEST_CASE("race: a pod can be read as terminating during the pause of its deletion") {
+  registry::Options options;
+  options.deletion_pause = 1min;
+  Server s(options);
+  s.add_pod("a");
+  const client::Ref pod = kPods.at("default", "a");
+  s.start(Type::remove, pod, "{}");
+  s.run(s.clock.sleep_for(30s));
+  CHECK(s.get(pod).value()->deleting());
+  CHECK(s.finish().empty());
+  CHECK(s.get(pod).error().code == Code::not_found);
 }
 
 TEST_CASE("race: a write in admission holds no node port") {
