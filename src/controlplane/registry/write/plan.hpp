@@ -15,6 +15,14 @@ namespace skiff::registry {
 
 using Write = Registry::Write;
 
+// The rest of a pod's deletion or eviction, after a step that upstream's watchers see by itself.
+struct Continuation {
+  // What happens if another write changes the pod between the steps.
+  enum class OnChange : std::uint8_t { proceed, fail, plan_again };
+  DeleteOptions options;  // with the pod's UID
+  OnChange on_change = OnChange::proceed;
+};
+
 struct Plan {
   std::size_t work_bytes = 0;  // size_of_work()
   // The store has refused an earlier attempt for its size, so this one leaves out what it can.
@@ -60,9 +68,7 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
-  // If set, `op` is a step of a pod's deletion that upstream's watchers see by itself. Once it is
-  // committed, the pod is deleted again with these options.
-  std::optional<DeleteOptions> continuation;
+  std::optional<Continuation> continuation;  // runs once `op` is committed
   ValidationProgress validation;
   Dependencies dependencies;
 };
@@ -117,10 +123,9 @@ Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
 Result<void> draft_token(Core& core, Write& write, Plan& plan);
 // plan.document is a decoded Scale whose replica count is written to plan.replaces.
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
-// Server-side apply of a Scale: an apply to the replica count of the scaled object. Then
-// plan.document is the resulting Scale.
-Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
-                         const Value& scale, Plan& plan);
+// Server-side apply of a Scale. Then plan.document is the resulting Scale.
+Result<void> apply_scale(const Target& target, const WriteContext& context, const Value& scale,
+                         Plan& plan);
 
 // The PodDisruptionBudgets that select `pod`.
 std::vector<ItemPtr> budgets_of(const Core& core, api::corev1::Pod pod);
@@ -162,6 +167,9 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
 // Fails with conflict unless the object is the one that `options` name.
 Result<void> check_delete_preconditions(const Call& call, const DeleteOptions& options,
                                         api::metav1::ObjectMeta metadata);
+// Adds the warning for a kind whose deletion orphans its dependents by default.
+void warn_of_orphans(const api::Resource& resource, const DeleteOptions& options,
+                     const WriteContext& context);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

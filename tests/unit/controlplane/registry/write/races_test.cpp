@@ -19,7 +19,9 @@ Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
 // The writes that start() begins wait in a validating hook until finish().
 // Meanwhile, the other methods write through the leader.
 struct Server final : Fixture {
-  Server() { add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}"); }
+  explicit Server(const registry::Options& options = {}) : Fixture(options) {
+    add(client::resources::kServiceAccounts.in("default"), "metadata: {name: default}");
+  }
 
   void start(Type type, const client::Ref& ref, const std::string& body, std::string uid = "") {
     std::vector<client::Write> writes(1);
@@ -104,6 +106,38 @@ TEST_CASE("race: an eviction uses the budget as it is after admission") {
     s.remove(kPods.at("default", "a"));
     CHECK(s.finish() == Codes{Code::not_found});
   }
+}
+
+TEST_CASE("race: a pod that becomes ready during its eviction is protected by its budget") {
+  Server s;
+  s.add_budget("0");
+  int protected_pods = 0, evicted_pods = 0;
+  // The eviction has a growing head start, until it always wins.
+  for (int steps = 0; evicted_pods < 3; ++steps) {
+    const std::string name = fmt::format("p{}", steps);
+    const client::Ref pod = kPods.at("default", name), status = pod.sub("status");
+    s.add_pod(name);
+    s.patch(status, "status: {phase: Pending}");
+    s.settle();
+    std::optional<Result<ObjectPtr>> eviction;
+    asio::co_spawn(
+        s.io, s.client->create(pod.sub("eviction"), yaml("metadata: {name: " + name + "}"), {}),
+        [&](const std::exception_ptr&, Result<ObjectPtr> done) { eviction = std::move(done); });
+    for (int i = 0; i < steps && !eviction; ++i) s.step();
+    const auto running =
+        s.run(s.client->patch(status, api::PatchType::merge, yaml("status: {phase: Running}"), {}));
+    while (!eviction) s.step();
+    INFO("steps: " << steps);
+    if (running && !(*running)->deleting()) {
+      ++protected_pods;
+      CHECK(eviction->error().code == Code::too_many_requests);
+      CHECK(s.get(pod));
+    } else {
+      ++evicted_pods;
+      CHECK(*eviction);
+    }
+  }
+  CHECK(protected_pods > 0);
 }
 
 TEST_CASE("race: a write that names a UID does not change another object of that name") {
@@ -192,6 +226,19 @@ TEST_CASE("race: writes far below a quota do not conflict") {
     CHECK(result.has_value());
   }
   CHECK(s.webhook.slow_calls == 50);
+}
+
+TEST_CASE("race: a pod can be read as terminating during the pause of its deletion") {
+  registry::Options options;
+  options.deletion_pause = 1min;
+  Server s(options);
+  s.add_pod("a");
+  const client::Ref pod = kPods.at("default", "a");
+  s.start(Type::remove, pod, "{}");
+  s.run(s.clock.sleep_for(30s));
+  CHECK(s.get(pod).value()->deleting());
+  CHECK(s.finish().empty());
+  CHECK(s.get(pod).error().code == Code::not_found);
 }
 
 TEST_CASE("race: a write in admission holds no node port") {
