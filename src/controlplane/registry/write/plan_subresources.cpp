@@ -7,7 +7,6 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/null_fields.hpp"
-#include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "storage/custom_versions.hpp"
@@ -75,6 +74,7 @@ Result<void> bind_token(const Core& core, const Target& target,
     return bad_request("cannot bind token for serviceaccount \"" + target.name +
                        "\" to an object of kind " + kind + "; it must be a Pod, Secret or Node");
   }
+  if (claims.bound_name.empty()) return bad_request("spec.boundObjectRef needs a name");
   const api::Resource& resource = *api::find_resource("", "v1", plural);
   const ItemPtr item =
       core.find("", plural, node ? std::string_view() : target.ns, claims.bound_name);
@@ -83,7 +83,7 @@ Result<void> bind_token(const Core& core, const Target& target,
   claims.bound_uid = bound->uid();
   const auto& uid = reference.uid();
   if (!uid.empty() && uid != claims.bound_uid) {
-    return errors::conflict(resource, claims.bound_name,
+    return errors::conflict("", kind, claims.bound_name,
                             "the UID in the bound object reference (" + uid +
                                 ") does not match the UID in record. The object might have been "
                                 "deleted and then recreated");
@@ -99,27 +99,6 @@ Result<void> bind_token(const Core& core, const Target& target,
     claims.node_uid = object_of(node_item)->uid();
   }
   return {};
-}
-
-// Returns the path of the replica count in the object behind a Scale.
-const std::vector<std::string>& replicas_path(const api::Resource& resource) {
-  static const std::vector<std::string> kBuiltInPath = {"spec", "replicas"};
-  return resource.custom ? resource.custom->spec_replicas : kBuiltInPath;
-}
-
-// Whether a field manager owns the replica count, at its path in that manager's version.
-bool has_managed_replicas(const api::Resource& served, const store::Item& item) {
-  const Result<Value> entries = api::parse_stored_json(managed_fields_of(item));
-  if (!entries) return false;
-  for (const auto entry : api::ListView<api::metav1::ManagedFieldsEntry>(*entries)) {
-    const api::Resource* version =
-        served.custom ? find_version(served, entry.api_version()) : &served;
-    if (!version || replicas_path(*version).empty()) continue;
-    const Value* fields = &entry.fields_v1();
-    for (const std::string& name : replicas_path(*version)) fields = &(*fields)["f:" + name];
-    if (fields->is_object()) return true;
-  }
-  return false;
 }
 
 // As upstream, a patch finds this count in the Scale of an object that has none.
@@ -139,34 +118,12 @@ Result<Value> scale_to_patch(const api::Resource& served, const ItemPtr& item) {
   return scale;
 }
 
-Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
-                         const Value& request, Plan& plan) {
-  const Scale scale(request);
-  const api::Resource& served = *target.resource;
-  if (scale.kind() != "Scale" || scale.api_version() != "autoscaling/v1") {
-    return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
-  }
-  if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
-  SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root()));
-  Value config;
-  api::edit<api::metav1::PartialObjectMetadata>(config)
-      .set_api_version(api::api_version_of(served))
-      .set_kind(served.kind)
-      .set_metadata(scale.metadata());
-  SKIFF_TRY(const bool has_count, has_replicas(served, plan.replaces));
-  if (!has_count && scale.spec().json()[kReplicas].is_null()) return missing_replicas(served);
-  // The request is not decoded: an absent count gives up ownership, and a wrong type is refused.
-  if (const Value& replicas = scale.spec().json()[kReplicas]; !replicas.is_null()) {
-    Value* at = &config;
-    for (const std::string& name : replicas_path(served)) at = &at->member(name);
-    *at = replicas;
-  }
-  SKIFF_CHECK(apply_configuration(core, target, context, config, plan));
-  const Value* at = &plan.document;
-  for (const std::string& name : replicas_path(served)) at = &(*at)[name];
-  const std::int64_t replicas = at->as_int();
-  plan.document = object_of(scale_of(served, plan.replaces))->root();
-  api::edit<Scale>(plan.document).spec().set_replicas(replicas);
+Result<void> apply_scale(const Target& target, const WriteContext& context, const Value& request,
+                         Plan& plan) {
+  SKIFF_TRY(const bool has_count, has_replicas(*target.resource, plan.replaces));
+  SKIFF_CHECK(apply_to_scale(target, context, request, plan));
+  if (!has_count && Scale(request).spec().json()[kReplicas].is_null())
+    return missing_replicas(*target.resource);
   return {};
 }
 
@@ -176,12 +133,13 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   const std::int64_t replicas = Scale(plan.document).spec().replicas();
   SKIFF_TRY(const bool has_count, has_replicas(*target.resource, item));
   if (!has_count && replicas == kNoReplicas) return missing_replicas(*target.resource);
-  api::FieldErrors problems;
-  if (!target.resource->custom)
+  if (!target.resource->custom) {
+    api::FieldErrors problems;
     api::validate_metadata(*target.resource, plan.document, nullptr, problems);
-  if (replicas < 0)
-    problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
-  if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
+    if (replicas < 0)
+      problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
+    if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
+  }
   const ObjectPtr old = object_of(item);
   Value doc = old->root();
   Value* at = &doc;
@@ -205,17 +163,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
     SKIFF_CHECK(offload([&] { return api::decode(*call.resource.type, doc, nullptr); }));
     if (is_storage_version(call.resource)) SKIFF_CHECK(set_defaults(call.resource, doc));
   }
-  Plan changed;
-  changed.replaces = item;
-  changed.decoded = old;
-  changed.document = std::move(doc);
-  changed.managed_fields = plan.managed_fields;
-  // Upstream tracks the Scale as an object of its own, and so only once it has a manager.
-  if (!changed.managed_fields && has_managed_replicas(*target.resource, *item)) {
-    SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
-  }
-  plan.op = put_op(call.resource, item->key, changed.document, managed_fields_after(changed),
-                   item->modified);
+  plan.op = put_op(call.resource, item->key, doc, managed_fields_after(plan), item->modified);
   plan.render = to_scale;
   return {};
 }
@@ -240,6 +188,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   Value response;
   const auto out = api::edit<TokenRequest>(response);
   out.set_kind("TokenRequest").set_api_version("authentication.k8s.io/v1");
+  if (request.metadata().is_set()) out.set_metadata(request.metadata());
   const auto metadata = out.metadata().set_name(target.name).set_namespace(target.ns);
   metadata.set_uid(claims.uid).set_creation_timestamp(core.now());
   if (request.spec().json().is_object()) out.set_spec(request.spec());
