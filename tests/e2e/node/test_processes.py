@@ -31,6 +31,10 @@ def test_seccomp_profile_need_not_allow_more_than_runc_uses(server, api, escalat
     assert api.exec("pod", "echo", "runs").stdout == "runs\n"
 
 
+def test_first_process_of_a_shared_namespace_is_pause(server):
+    assert server.run_script(BUSYBOX, "cat /proc/1/cmdline", spec={"shareProcessNamespace": True}) == "/pause\0"
+
+
 def test_passwd_that_is_no_regular_file_is_not_read(api):
     start_pods(api, busybox_pod("pod"))
     for script in "busybox mkfifo /etc/passwd", "busybox ln -sf /dev/zero /etc/passwd", "true":

@@ -11,6 +11,7 @@
 
 #include <cerrno>
 #include <csignal>
+#include <cstring>
 
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
@@ -67,9 +68,22 @@ int confine_pause(sys::System& system, const std::string& directory, bool in_use
   return r < 0 ? r : system.load_seccomp(filter, 0);
 }
 
+// Containers see the command line of upstream's pause image, and not the shim's. If the last byte
+// of the arguments is not NUL, the kernel shows only what precedes the first one
+// (proc_pid_cmdline(5)).
+void replace_command_line() {
+  constexpr char name[] = "/pause";
+  std::string old;
+  sys::real_system().read_file("/proc/self/cmdline", old);
+  if (old.size() <= sizeof name || !old.starts_with(program_invocation_name)) return;
+  std::memset(program_invocation_name, ' ', old.size());
+  std::memcpy(program_invocation_name, name, sizeof name);
+}
+
 [[noreturn]] void run_pause(const std::string& directory, bool in_userns, int ready) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   ::prctl(PR_SET_NAME, "pause");
+  replace_command_line();
   ::signal(SIGCHLD, SIG_IGN);  // the kernel then reaps the orphans
   const int r = confine_pause(sys::real_system(), directory, in_userns, ready);
   (void)!::write(ready, &r, sizeof r);
