@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "go_template.hpp"
 #include "kyaml.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/api/patch.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/kubectl/flag_values.hpp"
 #include "skiff/features/kubectl/session.hpp"
@@ -27,18 +29,6 @@ void drop_managed_fields(Value& document) {
 
 std::string value_text(const Value& v) {
   return v.is_string() ? v.as_string() : api::to_json(api::with_sorted_keys(v));
-}
-
-// Custom columns show maps and lists as Go prints them: map[a:1 b:[x y]].
-std::string column_text(const Value& v) {
-  if (v.is_null()) return "<nil>";
-  if (!v.is_object() && !v.is_array()) return value_text(v);
-  std::vector<std::string> parts;
-  for (const Value& item : v.items()) parts.push_back(column_text(item));
-  for (const auto& [key, member] : v.members()) {
-    parts.push_back(std::string(key) + ":" + column_text(member));
-  }
-  return (v.is_object() ? "map[" : "[") + join(parts, " ") + "]";
 }
 
 // Literal text, a path, or a loop over the matches of a path.
@@ -194,7 +184,7 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
     for (const auto& [name, path] : columns) {
       std::vector<std::string> cells;
       SKIFF_TRY(const auto found, path.evaluate(item));
-      for (const Value* v : found) cells.push_back(column_text(api::with_sorted_keys(*v)));
+      for (const Value* v : found) cells.push_back(api::go_text(*v));
       row.push_back(found.empty() ? "<none>" : join(cells, ","));
     }
   }
@@ -271,28 +261,26 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
   const std::size_t equals = output.find('=');
   std::string name = output.substr(0, equals);
   std::string argument = equals == std::string::npos ? template_flag : output.substr(equals + 1);
-  if (name.starts_with("go-template") || name == "template" || name == "templatefile" ||
-      (name.empty() && !argument.empty())) {
-    return bad_request(
-        "skiff kubectl does not include Go templates; use the real kubectl, or -o jsonpath");
-  }
+  if (name == "template" || (name.empty() && !argument.empty())) name = "go-template";
+  if (name == "templatefile") name = "go-template-file";
   if (name == "custom-columns-file") {
     SKIFF_TRY(const std::string columns, read_columns_file(argument));
     return resolve_format("custom-columns=" + columns, "");
   }
-  if (name == "jsonpath-file") {
-    name = "jsonpath";
+  if (name == "jsonpath-file" || name == "go-template-file") {
+    name.resize(name.rfind('-'));
     auto text = files::read(argument);
     if (!text) return bad_request("error reading the template: " + text.error().message);
     argument = std::move(*text);
   }
-  if (name != "jsonpath") {
+  if (name != "jsonpath" && name != "go-template") {
     if (!template_flag.empty()) return bad_request("--template cannot be used with -o " + name);
     if (prints_documents(output)) SKIFF_CHECK(render(output, Value::object()));
     return output;
   }
   if (argument.empty()) return bad_request("template format specified but no template given");
-  SKIFF_CHECK(JsonPathParser(argument).parse());
+  if (name == "jsonpath") SKIFF_CHECK(JsonPathParser(argument).parse());
+  if (name == "go-template") SKIFF_CHECK(check_go_template(argument));
   return name + "=" + argument;
 }
 
@@ -330,10 +318,12 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
     return bad_request("custom-columns format specified but no custom columns given");
   }
   if (name == "jsonpath") return execute_jsonpath(argument, document);
+  if (name == "go-template") return execute_go_template(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
-  return bad_request("unable to match a printer suitable for the output format \"" + name +
-                     "\", allowed formats are: custom-columns,custom-columns-file,"
-                     "json,jsonpath,jsonpath-file,kyaml,name,wide,yaml");
+  return bad_request(
+      "unable to match a printer suitable for the output format \"" + name +
+      "\", allowed formats are: custom-columns,custom-columns-file,"
+      "go-template,go-template-file,json,jsonpath,jsonpath-file,kyaml,name,wide,yaml");
 }
 
 std::string error_line(const Error& error) {

@@ -20,11 +20,11 @@ std::span<const api::Value> items_of(const api::Value& document);
 
 // Whether -o asks for documents, and not for a table.
 bool prints_documents(const std::string& format);
-// Returns the format for render() from -o and --template, and reads the file of jsonpath-file.
+// Returns the format for render() from -o and --template, and reads the file of a template.
 // Fails if the format or its template is invalid.
 Result<std::string> resolve_format(const std::string& output, const std::string& template_flag);
-// Formats `document` (an object, or a List) as json, yaml, kyaml, name, jsonpath=TEMPLATE or
-// custom-columns=NAME:PATH,... JSON and YAML omit managedFields unless
+// Formats `document` (an object, or a List) as json, yaml, kyaml, name, jsonpath=TEMPLATE,
+// go-template=TEMPLATE or custom-columns=NAME:PATH,... JSON and YAML omit managedFields unless
 // `show_managed_fields`. Fails with bad_request and kubectl's message for an unknown format.
 Result<std::string> render(const std::string& format, const api::Value& document,
                            bool show_managed_fields = false, bool headers = true);

@@ -1,4 +1,5 @@
 """Compares the verbs of `skiff kubectl` that read, and `config`, with kubectl's: the quick reference, and mistakes."""
+import base64
 import os
 import re
 import shlex
@@ -39,6 +40,14 @@ get pods -o jsonpath={.items..metadata.name}
 get pods -A '-o=custom-columns=D:spec.containers[?(@.image!="a")].image'
 get nodes -o 'jsonpath={range .items[*]}{@.metadata.name}:{range @.status.conditions[*]}{@.type};{end}{end}'
 get nodes -o=custom-columns=N:.metadata.name,K:.spec.taints[*].key
+get pod box --template '{{(index .spec.containers 0).name}}{{"\n"}}{{.absent.more}} {{.metadata.labels}} {{.spec.priority}}'
+get pod box -o go-template --template '{{range $i, $c := .spec.containers}}{{printf "%-6s|%3d|%q" $c.name $i $.kind}}{{end}}'
+get cm -l size -o 'go-template={{range .items}} {{- /* c */ -}} {{range $k, $v := .data}}{{$k}}={{len $v | print}}{{end}}{{end}}'
+get pod box --template '{{if eq .kind "A" "B"}}a{{else if and .spec (not .absent) (lt 1 2)}}b{{else}}c{{end}}{{or .absent 7}}'
+get pod box --template '{{$n := 1}}{{with .spec}}{{$n = .restartPolicy}}{{end}}{{range .absent}}{{else}}{{println $n 2}}{{end}}'
+get pod box --template '{{"aGk=" | base64decode}}{{`\n`}}{{index .metadata.labels "absent"}}{{print 1 2 "a" 3}}'
+get pod box --template '{{range .spec.containers}}'
+get pod box --template '{{typo}}'
 get secrets,cm --kubeconfig=limited
 describe cm absent small
 describe cm -l size
@@ -230,3 +239,12 @@ def test_kyaml_keeps_all_text(objects, server):
 def test_undo_does_not_warn_of_kinds_that_it_only_reads(objects, server):
     revision = server.api.get("configmap", "small")["metadata"]["resourceVersion"]
     assert "deprecated" not in run(SKIFF, "undo", "-n", "default", "--to-revision", revision, "--dry-run").stderr
+
+
+def test_describe_shows_the_token_of_a_service_account(server, api):
+    """kubernetes.io's page "Accessing Clusters" reads it from there."""
+    metadata = {"annotations": {"kubernetes.io/service-account.name": "default"}}
+    api.create(manifest("Secret", "token", metadata=metadata, type="kubernetes.io/service-account-token"))
+    token = base64.b64decode(api.wait("secret", "token", lambda one: one["data"]["token"])["data"]["token"]).decode()
+    line = "describe secret token -n", api.namespace, "--kubeconfig", str(server.kubeconfig)
+    assert re.search(rf"^token: +{token}$", run(SKIFF, "kubectl", *shlex.split(" ".join(line))).stdout, re.M)

@@ -192,8 +192,8 @@ def test_output_matches_kubectl(line):
     assert output("real", line) == output("ours", line)
 
 
-@pytest.mark.parametrize("line", ["apply -k app", "kustomize app", "get ns -o go-template=x", "get ns --template x"])
-def test_kustomize_and_go_templates_point_to_kubectl(line):
+@pytest.mark.parametrize("line", ["apply -k app", "kustomize app", "get ns --template {{js}}"])
+def test_kustomize_and_rare_templates_point_to_kubectl(line):
     done = kubectl("ours", line)
     assert done.returncode == 1 and "use the real kubectl" in done.stderr
 

@@ -246,7 +246,7 @@ struct Options : private VerbFlags {
       text("port-forward proxy", "address", "ADDR", "address to listen on (default localhost)");
   const Text& output_template =
       text("get apply create run expose autoscale label annotate patch replace scale set config",
-           "template", "TEMPLATE", "template for -o jsonpath");
+           "template", "TEMPLATE", "template for -o go-template or jsonpath");
   const bool& show_secrets = toggle("diff", "show-secrets", "do not mask the data of Secrets");
   const std::vector<KeyValue>& debug_env =
       items<KeyValue>("debug", "env", "NAME=VALUE,...", "environment variables of the container");

@@ -257,6 +257,11 @@ void describe_secret(Description& out, corev1::Secret secret) {
   describe_metadata(out, secret);
   out.line(0, "\nType:\t" + secret.type() + "\n\nData\n====");
   for (const auto& [name, text] : sorted_entries(secret.data())) {
+    if (name == "token" && secret.type() == "kubernetes.io/service-account-token") {
+      const auto token = base64_decode(text);  // scripts read it from here, as with kubectl
+      out.field(0, name, token ? *token : std::string());
+      continue;
+    }
     const auto padding = static_cast<std::size_t>(std::count(text.begin(), text.end(), '='));
     out.field(0, name, fmt::format("{} bytes", text.size() / 4 * 3 - padding));
   }

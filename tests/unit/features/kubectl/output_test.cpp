@@ -36,6 +36,26 @@ TEST_CASE("columns are three spaces apart and at least six wide") {
   CHECK(format_table({{"a", "b"}}, &widths) == "a        b\n");
 }
 
+TEST_CASE("Go templates") {
+  const std::pair<const char*, const char*> rows[] = {
+      {"{{range .items}}{{.metadata.name}}{{range .spec.c}} {{.i}}{{end}};{{end}}", "a p q;b;"},
+      {"{{(index .items 0).spec}} {{.absent.more}}", "map[c:[map[i:p] map[i:q]] num:1] <no value>"},
+      {R"({{range $i, $p := .items -}} {{printf "%02d:%-2s|" $i $p.metadata.name}} {{- end}})",
+       "00:a |01:b |"},
+      {"{{range .items}}{{if gt .spec.num 1}}more{{else if .spec}}one{{end}}{{end}}", "onemore"},
+      {"{{and .absent (index .absent 0)}}", "<no value>"},
+  };
+  for (const auto& [text, want] : rows) CHECK(rendered(std::string("go-template=") + text) == want);
+  for (const char* text :
+       {"{{", "{{}}", "{{end}}", "{{if 1}}", "{{(.a}}", "{{\"a\\", "{{/*", "{{.a .b}}", "{{$x}}",
+        "{{index .items 2}}", "{{.kind.a}}", "{{eq 1 \"1\"}}", "{{len}}", "{{printf \"%\"}}",
+        "{{range .kind}}{{end}}", "{{define \"a\"}}{{end}}"}) {
+    CAPTURE(text);
+    CHECK(!render(std::string("go-template=") + text, list()));
+  }
+  CHECK(!render("go-template={{" + std::string(100'000, '('), list()));
+}
+
 TEST_CASE("JSONPath templates and custom columns") {
   const std::pair<const char*, const char*> rows[] = {
       {"jsonpath={.items[*].metadata.name}", "a b"},
