@@ -219,6 +219,22 @@ def test_skiff_manages_a_cluster_from_a_file_of_kind():
 
 @pytest.mark.full
 @pytest.mark.isolated
+def test_volumes_in_a_folder_of_the_host_are_not_exported():
+    """The clone of such a file waited for pods that could never start."""
+    user = KindUser()
+    mounts = "nodes: [{extraMounts: [{hostPath: volumes, containerPath: /var/local-path-provisioner}]}]"
+    user.kind("create cluster --config -", input=HEAD + mounts)
+    user.load()
+    api, volumes = user.kind_api("kind"), [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    size = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    api.create(manifest("PersistentVolumeClaim", "data", spec=size), busybox_pod("writer", volumes=volumes))
+    api.wait_ready("writer")
+    assert "default/data (/var/local-path-provisioner/" in user.refused("export kind kind.skiff")
+    assert "--allow-host-paths" in user.refused("clone kind copy")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
 def test_several_control_plane_nodes_are_servers():
     user = KindUser()
     user.kind("create cluster --config -", input=HEAD + "nodes: [{}, {}, {}, {role: worker}]")

@@ -404,6 +404,13 @@ Result<int> export_cluster(const SaveArguments& a) {
   SKIFF_CHECK(file.open());
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(SavedCluster saved, stage_copy_of(cluster, staging, a));
+  if (const auto volumes = volumes_outside(saved.state, saved.origin); !volumes.empty()) {
+    return bad_request(
+        "the file would lack the data of these claims, which is outside the cluster's directory, "
+        "so "
+        "their pods could not start: " +
+        join(volumes, ", "));
+  }
   if (saved.settings.image_cache) {
     SKIFF_CHECK(copy_cached_layers(image_cache_of(cluster), saved.directory));
   }

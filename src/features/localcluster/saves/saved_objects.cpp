@@ -11,6 +11,7 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_security.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 
 namespace skiff::localcluster {
@@ -157,6 +158,21 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
   backup::edit_objects<PersistentVolume>(state, [&](const api::Document<PersistentVolume>& volume) {
     add(volume->spec().host_path().path(), "PersistentVolume " + volume->name());
     add(volume->spec().local().path(), "PersistentVolume " + volume->name());
+  });
+  return out;
+}
+
+std::vector<std::string> volumes_outside(backup::ClusterState& state,
+                                         const std::string& directory) {
+  using corev1::PersistentVolume;
+  std::vector<std::string> out;
+  backup::edit_objects<PersistentVolume>(state, [&](const api::Document<PersistentVolume>& volume) {
+    const auto spec = volume->spec();
+    const std::string path = spec.has_local() ? spec.local().path() : spec.host_path().path();
+    if (!volume->labels().contains(wellknown::local_path::kNode) || is_within(path, directory))
+      return;
+    out.push_back(
+        fmt::format("{}/{} ({})", spec.claim_ref().namespace_(), spec.claim_ref().name(), path));
   });
   return out;
 }

@@ -28,6 +28,10 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cmdutil::LocalClusterSettings& settings,
                                              const std::string& directory);
 
+// The local-path volumes whose data is not in the cluster's `directory`, as "NAMESPACE/CLAIM
+// (PATH)".
+std::vector<std::string> volumes_outside(backup::ClusterState& state, const std::string& directory);
+
 // The unfinished pods that the baseline Pod Security level forbids, as "NAMESPACE/NAME".
 std::vector<std::string> privileged_pods(backup::ClusterState& state);
 
