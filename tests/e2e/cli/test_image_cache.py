@@ -28,6 +28,8 @@ LOGIN = {"auths": {CLOSED: {"auth": base64.b64encode(b"ali:open sesame").decode(
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.server.is_down:
+            return self.send_error(502)
         upstream = http.client.HTTPConnection("127.0.0.1", 5000)
         upstream.request(self.command, self.path, headers={"Accept": self.headers["Accept"] or "*/*"})
         response = upstream.getresponse()
@@ -48,6 +50,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class Gateway(http.server.ThreadingHTTPServer):
     """Is OPEN. Records the requests to the registry, and can stop a download halfway."""
+
+    is_down = False
 
     def __init__(self):
         super().__init__(("127.0.0.1", 5001), Handler)
@@ -148,7 +152,7 @@ def test_a_layer_is_downloaded_once_and_outlives_its_clusters(user, hub):
     assert "cannot be changed" in user.refused("up apart --image-cache")
 
 
-def test_knowing_a_digest_gives_no_access(user, hub, tmp_path):
+def test_knowing_a_digest_gives_no_access(user, hub, tmp_path, monkeypatch):
     closed, secret, image = Registry(tmp_path, 5002, closed=True), layer_of(word=b"secret"), f"{CLOSED}/private:1"
     closed.push("private", "1", ["sh"], [busybox_rootfs(), secret])
     login = user.write(".docker/config.json", json.dumps(LOGIN))
@@ -166,6 +170,21 @@ def test_knowing_a_digest_gives_no_access(user, hub, tmp_path):
     other.create(pull_secret("login", CLOSED))
     assert word(other, "entitled", image, imagePullSecrets=[{"name": "login"}]) == "secret"
     assert "denied" in failure(other, "afterwards", image)
+
+    # Without a registry, the cache gives a name its last meaning, to those who could have pulled it then.
+    public = hub.registry.push("offline", "1", ["sh"], [busybox_rootfs(), layer_of(word=b"public")])
+    assert word(owner, "public", f"{OPEN}/offline:1") == "public"
+    closed.stop()
+    monkeypatch.setattr(hub, "is_down", True)
+    offline = up(user, "offline", "--logins=false")
+    assert "502" in failure(offline, "always", f"{OPEN}/offline:1", "Always")
+    assert word(offline, "public", f"{OPEN}/offline:1") == "public"
+    offline.wait_event("public", "UsingCachedImage", "502")
+    assert offline.get("pod", "public")["status"]["containerStatuses"][0]["imageID"].endswith(public)
+    assert "refused" in failure(offline, "anonymous", image)
+    offline.create(pull_secret("login", CLOSED))
+    assert word(offline, "entitled", image, imagePullSecrets=[{"name": "login"}]) == "secret"
+    assert "refused" in failure(offline, "afterwards", image)
     login.unlink()
 
 
@@ -212,6 +231,7 @@ def test_only_layers_that_nothing_uses_are_removed(user, hub):
     user.skiff("clone one.skiff foreign")
     assert user.api("foreign").sh("saved", "cat /word") == "saved" and not hub.requests
     assert kept() == [], "a file has put its layers into the cache"
+    assert [file.stat().st_nlink for file in user.clusters.glob("**/images/layers/*/word")] == [1, 1]
     (user.clusters / ".image-cache/limit").unlink()
 
 
@@ -288,10 +308,12 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     assert "not present" in failure(api, "pulled", "localhost:5000/pulled:1", "Never")
 
     user.skiff("down one")
-    wrapper = f'#!/bin/sh\n[ "$1" = save ] && echo no space >&2 && exit 1\nexec {shutil.which("podman")} "$@"\n'
-    user.write("bin/podman", wrapper, 0o755)
+    wrapper = '#!/bin/sh\necho "$@" >> ~/calls\n[ "$1" = save ] && echo no space >&2 && exit 1\n'
+    user.write("bin/podman", wrapper + f'exec {shutil.which("podman")} "$@"\n', 0o755)
     user.skiff("up two", env={**user.env, "PATH": f"{user.home}/bin:{user.env['PATH']}"})
     assert word(user.api("two"), "cached", "shop", "Never") == "later"
+    start_pods(user.api("two"), *(pod(f"replica-{i}", "shop") for i in range(3)))
+    assert (user.home / "calls").read_text().count("image inspect") == 1
     build(user, "third", "shop")
     user.api("two").create(pod("failed", "shop"))
     user.api("two").wait_event("failed", "FailedToLoadImage", "no space")
@@ -332,6 +354,28 @@ def test_layers_get_their_owners_once_there_are_subordinate_ids(user, hub):
     api = up(user, "apart")
     start_pods(api, pod("apart", images["owners"]))
     assert api.sh("apart", "busybox stat -c %u /home") == "1000\n" and hub.downloads(busybox_rootfs()) == before
+
+
+@pytest.mark.full
+def test_owners_that_0_1_0_lost_are_repaired_once_the_registry_answers(user, hub, monkeypatch):
+    hub.push("old", directory("home", uid=1000))
+    ranges, image = open("/etc/subuid").read(), f"{OPEN}/old:1"
+    override_file("/etc/subuid", "")
+    up(user, "old", "--image-cache=false")
+    user.skiff(f"image pull {image}")
+    user.skiff("stop old")
+    override_file("/etc/subuid", ranges)
+    store = user.clusters / "old/node-1/images"  # remove what 0.1.0 did not record
+    (store / "index.json").write_text(re.sub(r',"(lost|records)Owners":true', "", (store / "index.json").read_text()))
+    for path in (store / "layers").iterdir():
+        for name in filter(lambda name: name.endswith("lost-owners"), os.listxattr(path)):
+            os.removexattr(path, name)
+    hub.push("old", entry("the-tag-has-moved"))
+    for name, owner in ("offline", "0\n"), ("online", "1000\n"):
+        monkeypatch.setattr(hub, "is_down", name == "offline")
+        api = up(user, "old")
+        assert word(api, name, image) == "old" and api.sh(name, "busybox stat -c %u /home") == owner
+        user.skiff("stop old")
 
 
 @needs_podman

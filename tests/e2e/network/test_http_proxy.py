@@ -1,9 +1,11 @@
 """Outgoing connections go through tinyproxy, which requires a password. The registry and the other services listen on the loopback
 interface of the proxy's machine, so nothing reaches them directly."""
+import asyncio
 import base64
 import json
 import os
 import subprocess
+import threading
 
 import pytest
 
@@ -158,7 +160,7 @@ def test_the_proxy_url_of_a_kubeconfig_is_used(server):
     run("nft", f"table ip direct {{ chain in {{ type filter hook input priority 0; {reject}; }}; }}")
     url, env = f"https://{NODE}:6443\n    proxy-url: ", {**os.environ, "NO_PROXY": "*"}
     assert kubectl(server, url + PROXY, env).strip() == "ok"
-    assert "only http:// proxies" in kubectl(server, url + "socks5://a:1", env)
+    assert "only http, https and socks5" in kubectl(server, url + "socks4://a:1", env)
     token = server.skiff("token", "create", "--agent").stdout.strip().rpartition("::")[2]
     config = json.loads(kubeconfig(NODE, server.data / "pki/ca.crt", token=token))
     config["clusters"][0]["cluster"]["proxy-url"] = PROXY
@@ -204,7 +206,45 @@ def test_no_proxy_rules(server, env, host, no_proxy, direct):
     assert ("proxy 127.0.0.1:1" not in error) == direct
 
 
-@pytest.mark.parametrize("scheme", ["socks5", "https"])
-def test_other_kinds_of_proxy_are_refused(server, env, scheme):
-    error = kubectl(server, "https://outside.example", env, HTTPS_PROXY=f"{scheme}://ali:sesame@127.0.0.1:1")
-    assert "HTTPS_PROXY: only http://" in error and "sesame" not in error
+def serve_tls_in_front(port, context, target):
+    """tinyproxy has no TLS of its own."""
+
+    async def copy(reader, writer):
+        while data := await reader.read(1 << 16):
+            writer.write(data)
+            await writer.drain()
+        writer.close()
+
+    async def relay(reader, writer):
+        inner_reader, inner_writer = await asyncio.open_connection(*target)
+        await asyncio.gather(copy(reader, inner_writer), copy(inner_reader, writer), return_exceptions=True)
+
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(asyncio.start_server(relay, "127.0.0.1", port, ssl=context))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+
+
+@pytest.mark.parametrize("scheme, address", [("socks5", EXTERNAL), ("https", "outside.example:3129")])
+def test_other_kinds_of_proxy(server, external, certificate, env, scheme, address):
+    if scheme == "https":
+        serve_tls_in_front(3129, certificate.server_context(), (EXTERNAL, 3128))
+    port, large = {"socks5": 7000, "https": 7010}[scheme], {"text": os.urandom(1 << 20).hex()}
+    with external.entered():
+        if scheme == "socks5":
+            subprocess.Popen(["microsocks", "-u", "ali", "-P", "open-sesame"], stderr=subprocess.DEVNULL)
+            wait_for("the proxy", lambda: ":1080 " in external.sh("ss -ltn"))
+        serve_json("127.0.0.1", port, lambda *_: large, certificate.server_context())
+        serve_json("127.0.0.1", port + 1, lambda *_: large)
+
+    def get(url, password):
+        proxy = f"{scheme}://ali:{password}@{address}"
+        config = {"current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a"}}]}
+        config["clusters"] = [{"name": "a", "cluster": {"server": url}}]
+        flags = "--kubeconfig", server.write("proxied", json.dumps(config)), "get", "--raw", "/large"
+        return run(SKIFF, "kubectl", *flags, env={**env, "HTTPS_PROXY": proxy, "HTTP_PROXY": proxy}, ok=False)
+
+    for url in f"https://outside.example:{port}", f"http://outside.example:{port + 1}":
+        done = get(url, "open%2Dsesame")
+        assert done.returncode == 0 and json.loads(done.stdout) == large, done.stderr
+        refused = get(url, "wrong-sesame")
+        assert refused.returncode == 1 and "sesame" not in refused.stderr

@@ -29,6 +29,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
             gateway.requests.append(kind)
             if kind in gateway.refusals:
                 status, headers, body = gateway.refusals[kind], {}, b'{"errors": [{"message": "the reason"}]}'
+        if first := int(self.headers.get("Range", "bytes=0-")[6:-1]):
+            status, body = 206, body[first:]
+            headers["Content-Length"] = str(len(body))
+        body = body[: gateway.break_after]
         self.send_response_only(status)
         for name, value in headers.items():
             if value:
@@ -41,6 +45,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class Gateway(http.server.ThreadingHTTPServer):
     """Has a repository of its own, whose tag "latest" is an index."""
+
+    break_after = None  # bytes of a body
 
     def __init__(self, node, registry):
         super().__init__(("127.0.0.1", 0), Handler)
@@ -133,6 +139,12 @@ def test_a_failed_head_fails_the_pull(hub):
     ):
         hub.refusals = {HEAD: status, GET: status}
         assert hub.pull(error=error) == requests
+
+
+def test_a_download_goes_on_as_long_as_it_advances(hub):
+    hub.break_after = 1500
+    hub.registry.push(hub.repository, "pieces", ["true"], [layer_of(word=hub.name.encode())])
+    assert hub.pull(":pieces").count(BLOB) == 1 + 7
 
 
 def test_an_archive_without_a_manifest_needs_it_once(server, hub):
