@@ -38,8 +38,10 @@ void check_profile_matches(FieldErrors& errors, const Path& path, Profile profil
                                    ? std::string(kLocalProfile) + profile.localhost_profile()
                                    : "runtime/default";
   const auto& actual = annotations[annotation];
-  if (actual != expected && !(actual == "docker/default" && type == "RuntimeDefault"))
-    errors.forbidden(path, "must name the same profile as the annotation");
+  if (actual == expected || (actual == "docker/default" && type == "RuntimeDefault")) return;
+  const bool same_type = type == "Localhost" && actual.starts_with(kLocalProfile);
+  errors.forbidden(child(path, same_type ? "localhostProfile" : "type"),
+                   "must name the same profile as the annotation");
 }
 
 }  // namespace

@@ -158,3 +158,26 @@ def test_the_job_status_rules_apply_to_every_client(admin):
 
 def test_anonymous_requests_are_unauthenticated(admin, either):
     admin.expect(either(403, 401), "GET", "/api/v1/pods", headers={"Authorization": ""})
+
+
+def test_apply_works_where_upstream_has_bugs(admin, either):
+    item = {"type": "object", "x-kubernetes-map-type": "atomic"}
+    fields = {
+        "map": {"type": "object", "additionalProperties": {"type": "string"}},
+        "set": {"type": "array", "x-kubernetes-list-type": "set", "items": item},
+    }
+    schema = {"openAPIV3Schema": {"type": "object", "properties": fields}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
+    spec = {"group": "a.io", "scope": "Cluster", "names": {"plural": "bags", "kind": "Bag"}, "versions": [version]}
+    admin.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "bags.a.io", spec=spec)
+    admin.wait_condition("crd", "bags.a.io", "Established")
+
+    def apply(status, name, **content):
+        bag = {"apiVersion": "a.io/v1", "kind": "Bag", "metadata": {"name": name}, **content}
+        headers = {"Content-Type": "application/apply-patch+yaml"}
+        admin.expect(status, "PATCH", f"/apis/a.io/v1/bags/{name}?fieldManager=a", bag, headers)
+
+    apply(201, "emptied", map={"a": "b"})
+    apply(either(422, 200), "emptied", map={})
+    admin.post("/apis/a.io/v1/bags", "objects", apiVersion="a.io/v1", kind="Bag", set=[{}])
+    apply(either(500, 200), "objects", map={"a": "b"})

@@ -195,11 +195,6 @@ DOTTED = {"name": "a.b"}
         ("job", {"spec": LARGE_JOB}, "completedIndexes"),
         ("statefulset", {"spec": workload(revisionHistoryLimit=-1)}, "spec.revisionHistoryLimit"),
         ("statefulset", {"spec": workload(volumeClaimTemplates=[{"metadata": {"name": "a"}, "spec": CLAIM}])}, "1500m"),
-        (
-            "resourcequota",
-            {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}},
-            "should be less than limits.cpu",
-        ),
         ("serviceaccount", {"metadata": ENFORCED}, "enforce-mountable-secrets"),
         ("endpointslice", {"addressType": "FQDN"}, "FQDN"),
         ("runtimeclass", {"handler": "a", "scheduling": {"nodeSelector": {OLD_LABEL: "a"}}}, "scheduling.nodeSelector"),
@@ -221,6 +216,7 @@ SLICE = {"driver": "A.io", "allNodes": True, "pool": {"name": "a", "resourceSlic
     [
         ("csidriver", {"spec": {"tokenRequests": [{"audience": "a"}]}}),
         ("resourceslice", {"spec": SLICE}),
+        ("resourcequota", {"spec": {"hard": {"requests.cpu": "2", "limits.cpu": "1"}}}),
         ("validatingwebhookconfiguration", {"metadata": {"name": "a.static.k8s.io"}}),
     ],
 )
@@ -468,6 +464,12 @@ def test_an_emptied_namespace_is_deleted_like_any_object(admin):
     path = "/api/v1/namespaces/emptied"
     admin.expect(200, "PUT", path + "/finalize", {**admin.expect(200, "DELETE", path), "spec": {}})
     assert admin.expect(200, "DELETE", path + "?propagationPolicy=Orphan")["metadata"]["finalizers"][1] == "orphan"
+
+
+def test_the_garbage_collector_cannot_hold_an_event(admin):
+    admin.post(CORE + "events", "held", metadata={"finalizers": ["orphan"]}, involvedObject={"namespace": "default"})
+    admin.expect(200, "DELETE", CORE + "events/held")
+    admin.expect(404, "GET", CORE + "events/held")
 
 
 def test_deleting_no_job_warns_of_orphans_too(admin):

@@ -159,6 +159,15 @@ UPDATES = [
     ),
     (
         JOBS,
+        "metadata: {name: indexed}, spec: {completionMode: Indexed, completions: 5, backoffLimitPerIndex: 1, %s}"
+        % (TEMPLATE % "Never"),
+        [
+            (422, "/status", {"status": {"completedIndexes": "0-2", "failedIndexes": "2"}}),
+            (200, "/status", {"status": {"completedIndexes": "0-1,4", "failedIndexes": "2"}}),
+        ],
+    ),
+    (
+        JOBS,
         "metadata: {name: manual}, spec: {manualSelector: true, selector: {matchLabels: {a: a}}, %s}"
         % (TEMPLATE % "Never"),
         [(200, "", {"spec": {"parallelism": 2}}), (422, "", {"spec": {"manualSelector": False}})],

@@ -12,7 +12,7 @@ constexpr std::string_view kParameters[] = {"follow",    "previous",   "timestam
                                             "tailLines", "limitBytes", "sinceSeconds",
                                             "sinceTime", "stream",     "pretty"};
 
-Result<void> check_parameters(const http::Query& q) {
+Result<void> check_parameters(const http::Query& q, std::string_view pod) {
   if (const std::string_view since = q.get("sinceTime"); !since.empty() && !parse_time(since))
     return bad_request("sinceTime \"" + std::string(since) + "\" is not an RFC 3339 time");
   api::FieldErrors problems;
@@ -29,7 +29,7 @@ Result<void> check_parameters(const http::Query& q) {
     }
   }
   if (problems.empty()) return {};
-  return problems.to_error("", "PodLogOptions", "");
+  return problems.to_error("", "PodLogOptions", pod);
 }
 
 // Log chunks are sent raw or as base64. An initial empty message signals readiness.
@@ -74,7 +74,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
                registry_.get({c->resource, c->info.ns, c->info.name, ""}));
   const api::Ptr<api::corev1::Pod> pod(registry::object_of(item));
   SKIFF_CO_TRY(const std::string container, choose_container(*pod, q.get("container")));
-  SKIFF_CO_CHECK(check_parameters(q));
+  SKIFF_CO_CHECK(check_parameters(q, c->info.name));
   if (pod->spec().node_name().empty()) {
     http::Response empty = http::Response::make(204, "text/plain", {});
     finish_response(*c, empty);

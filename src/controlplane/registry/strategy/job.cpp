@@ -3,6 +3,7 @@
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::jobs {
@@ -38,11 +39,36 @@ void check_generated_selector(Job job, api::FieldErrors& errors) {
     errors.invalid("spec.selector", job.spec().selector().json(), "`selector` not auto-generated");
 }
 
-// The rules that the status breaks, as field and message.
-std::vector<std::pair<std::string, std::string>> status_problems(Job job) {
-  std::vector<std::pair<std::string, std::string>> out;
-  const auto reject_if = [&](bool broken, const char* field, const char* message) {
-    if (broken) out.emplace_back(std::string("status.") + field, message);
+// Validation has checked that each list of indexes ("0,2-4") is in order.
+bool indexes_overlap(JobStatus status) {
+  if (status.failed_indexes().empty()) return false;
+  std::vector<std::pair<std::int64_t, std::int64_t>> ranges;
+  for (const std::string_view list :
+       {std::string_view(status.completed_indexes()), std::string_view(status.failed_indexes())}) {
+    for (std::string_view range : split_nonempty(list, ",")) {
+      const auto first = parse_integer<std::int64_t>(next_token(range, '-')).value_or(0);
+      ranges.emplace_back(first, parse_integer<std::int64_t>(range).value_or(first));
+    }
+  }
+  std::ranges::sort(ranges);
+  const auto overlap = [](const auto& a, const auto& b) { return a.second >= b.first; };
+  return std::ranges::adjacent_find(ranges, overlap) != ranges.end();
+}
+
+struct StatusProblem {
+  enum class Type : std::uint8_t { invalid, required };
+  Type type;
+  std::string field;
+  std::string message;
+  bool operator==(const StatusProblem&) const = default;
+};
+
+std::vector<StatusProblem> status_problems(Job job) {
+  using Type = StatusProblem::Type;
+  std::vector<StatusProblem> out;
+  const auto reject_if = [&](bool broken, const char* field, const char* message,
+                             Type type = Type::invalid) {
+    if (broken) out.push_back({type, std::string("status.") + field, message});
   };
   const auto is = [&](std::string_view type) { return api::is_condition_true(job.json(), type); };
   const JobStatus status = job.status();
@@ -52,27 +78,33 @@ std::vector<std::pair<std::string, std::string>> status_problems(Job job) {
             "Complete requires SuccessCriteriaMet");
   reject_if(is("SuccessCriteriaMet") && is("FailureTarget"), "conditions",
             "SuccessCriteriaMet and FailureTarget exclude each other");
-  reject_if(complete && !status.has_completion_time(), "completionTime",
-            "is required for a Complete Job");
+  reject_if(complete && !status.has_completion_time(), "completionTime", "for a Complete Job",
+            Type::required);
   reject_if(status.has_completion_time() && status.completion_time() < status.start_time(),
             "completionTime", "must not be before startTime");
   const bool never_starts =
       job.spec().suspend() && job.spec().has_completions() && job.spec().completions() == 0;
   reject_if(finished && !status.has_start_time() && !never_starts, "startTime",
-            "is required for a finished Job");
+            "for a finished Job", Type::required);
   reject_if(finished && status.active() > 0, "active", "must be 0 for a finished Job");
   reject_if(finished && status.terminating() > 0, "terminating", "must be 0 for a finished Job");
   reject_if(finished && !status.uncounted_terminated_pods().json().empty(),
             "uncountedTerminatedPods", "must be empty for a finished Job");
   reject_if(status.ready() > status.active(), "ready", "must not be greater than active");
+  reject_if(indexes_overlap(status), "failedIndexes", "must not overlap with completedIndexes");
   return out;
 }
 
 void check_status_change(Job job, Job old, api::FieldErrors& errors) {
   const auto existing = status_problems(old);
-  for (const auto& problem : status_problems(job))
-    if (std::ranges::count(existing, problem) == 0)
-      errors.add("FieldValueInvalid", problem.first, "Invalid value: " + problem.second);
+  for (const StatusProblem& problem : status_problems(job)) {
+    if (std::ranges::count(existing, problem) > 0) continue;
+    if (problem.type == StatusProblem::Type::required) {
+      errors.required(problem.field, problem.message);
+    } else {
+      errors.add("FieldValueInvalid", problem.field, "Invalid value: " + problem.message);
+    }
+  }
   const JobStatus now = job.status(), before = old.status();
   const auto spec = job.spec();
   const bool elastic = spec.completion_mode() == api::batchv1::CompletionMode::kIndexed &&

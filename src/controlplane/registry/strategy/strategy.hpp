@@ -36,7 +36,7 @@ struct Strategy {
   bool deletes_contents_first = false;
   // Objects expire after Options::event_ttl (Event).
   bool expires = false;
-  // If false, the garbage collector's finalizers are ignored (Events).
+  // If false, DELETE removes the garbage collector's finalizers (Events).
   bool garbage_collected = true;
   // The initial status of a new object, as JSON. If empty, none is set, and a given status is
   // dropped if the kind has a status subresource.

@@ -19,7 +19,6 @@ constexpr std::string_view kForeground = "foregroundDeletion";
 // Sets the finalizers for the propagation policy. Precedence: the request, existing finalizers,
 // then the resource's default.
 void set_collector_finalizers(const Strategy& strategy, const std::string& policy, Value& doc) {
-  if (!strategy.garbage_collected) return;
   const auto finalizers = edit_metadata(doc).finalizers();
   const bool had_orphan = finalizers.view().contains(kOrphan);
   const bool had_foreground = finalizers.view().contains(kForeground);
@@ -29,6 +28,7 @@ void set_collector_finalizers(const Strategy& strategy, const std::string& polic
     foreground = had_foreground;
     orphan = had_orphan || (strategy.orphans_by_default && !foreground);
   }
+  if (!strategy.garbage_collected) orphan = foreground = false;
   if (orphan == had_orphan && foreground == had_foreground) return;
   finalizers.erase_if([](std::string_view f) { return f == kOrphan || f == kForeground; });
   if (orphan) finalizers.add(kOrphan);
