@@ -207,10 +207,12 @@ struct Options {
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
+  // Between the two writes that mark a pod as terminating and remove it in one request.
+  Duration deletion_pause = Duration::zero();
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
-  std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  Catalog::Filter is_disabled;                         // the built-in kinds that are not served
   bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };
