@@ -8,9 +8,9 @@
 
 #ifdef __SSE2__
 #include <emmintrin.h>
+#endif
 
 #include "skiff/api/utf8.hpp"
-#endif
 
 namespace skiff::api {
 

@@ -24,7 +24,7 @@ struct Registry::State {
 
 Registry::Registry(Env env, store::Store& store, Options options)
     : state_(std::make_unique<State>(
-          State{env, store, options, Catalog(store, options.disabled_groups), nullptr, nullptr})) {
+          State{env, store, options, Catalog(store, options.is_disabled), nullptr, nullptr})) {
   auto& admission = state_->options.admission;
   if (!admission) admission = std::make_shared<const AdmissionSettings>();
 }
@@ -234,5 +234,7 @@ ObjectPtr object_of(const ItemPtr& item) {
 Error not_found_error(const api::Resource& resource, std::string_view name) {
   return errors::not_found(resource, name);
 }
+
+Error internal_error(std::string_view reason) { return errors::internal(reason); }
 
 }  // namespace skiff::registry

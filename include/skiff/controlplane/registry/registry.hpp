@@ -207,10 +207,12 @@ struct Options {
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
+  // Between the two writes that mark a pod as terminating and remove it in one request.
+  Duration deletion_pause = Duration::zero();
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
-  std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  Catalog::Filter is_disabled;                         // the built-in kinds that are not served
   bool local_path_class = true;  // whether a new cluster starts with that default StorageClass
   Extensions extensions;
 };
@@ -306,6 +308,9 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc);
 
 // Standard errors, such as `deployments.apps "web" not found`.
 Error not_found_error(const api::Resource& resource, std::string_view name);
+// An error that has a cause. As upstream, other errors with Code::internal are sent without the
+// reason InternalError.
+Error internal_error(std::string_view reason);
 
 // Returns true if DELETE responds with the deleted object rather than a Status.
 bool delete_returns_object(const api::Resource& resource);

@@ -108,8 +108,9 @@ Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change,
   const Result<void> accepted =
       versioned.accept_mutation(std::move(next), json_patch ? refuse : drop);
   if (accepted) return {};
-  return Error{Code::internal, "Internal error occurred: " + accepted.error().message, nullptr,
-               kInvalidMutation};
+  Error error = registry::internal_error(accepted.error().message);
+  error.reason = kInvalidMutation;
+  return error;
 }
 
 }  // namespace
@@ -391,6 +392,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
 // The combined decisions of all validating policies for one request.
 struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
+  AdmissionMetrics& metrics;
   Result<void> result;  // the first denial
   Value failures;       // as upstream, only the first of a binding with the action Audit
   std::map<std::string, std::vector<std::string>> annotations;
@@ -403,6 +405,7 @@ struct Policies::PolicyDecisions {
     using admissionregistrationv1::ValidationAction;
     const api::ListView<ValidationAction> actions(bound.binding->actions);
     for (const auto action : actions) {
+      metrics.record_failed_check(bound.policy->name, bound.binding->name, lower(action.str()));
       if (action == ValidationAction::kDeny) deny(bound, code, reason);
       if (action == ValidationAction::kWarn)
         request.context->warn("Validation failed for " + bound.description() + ": " + reason);
@@ -486,7 +489,7 @@ Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpression
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   const std::vector<BoundPolicy> matching = co_await matching_policies(request, false);
-  PolicyDecisions decisions{*request};
+  PolicyDecisions decisions{*request, metrics_};
   VersionedAttributes versioned;
   AdmissionPacer pacer(registry_.pacer());
   for (const BoundPolicy& bound : matching) {

@@ -108,6 +108,9 @@ class PlanCompiler {
   Result<LaunchPlan> container() {
     begin(config_.process);
     SKIFF_CHECK(namespaces());
+    for (const auto& [name, value] : config_.sysctls) {
+      steps_.begin(Step::write).text(sysctl_path(name)).text(value);
+    }
     if (!userns_path_.empty())
       steps_.begin(Step::open_userns).text(userns_path_).number(host_id_base_);
     open_binds();
@@ -364,6 +367,9 @@ class PlanCompiler {
     }
     const std::string& cwd = p.cwd;
     steps_.begin(Step::directory).text(cwd.empty() ? "/" : cwd);
+    steps_.number((is_init_process ? 0 : std::uint64_t{directory_must_exist}) |
+                  (p.default_home ? std::uint64_t{directory_find_home} : 0));
+    steps_.number(uid);
     if (read_only_root) steps_.begin(Step::read_only_root);
     steps_.begin(Step::umask).number(0022);
     const bool no_new_privileges = p.no_new_privileges;
