@@ -66,7 +66,9 @@ class AdmissionExpressions {
     if (!checked) {
       // An update may keep an error, so that must not hide a new one that prevents evaluation.
       const auto stored = cel::Program::compile(text, stored_names_);
-      const Error& error = stored ? checked.error() : stored.error();
+      const bool hidden =
+          !stored && checked.error().message.find(stored.error().message) == std::string::npos;
+      const Error& error = hidden ? stored.error() : checked.error();
       errors_.invalid(path, text, "compilation failed: " + error.message);
       return unknown;
     }

@@ -189,9 +189,9 @@ def test_configuration_files_are_reloaded(api_server, api, provider):
     list(write("b:", provider.url, node, rbac, {"type": "Webhook", "name": "hook", "webhook": hook}))
     wait_for("the new configuration", lambda: state() == ("b:17", 403, True))
     list(write("c:", provider.url + "/absent", {"type": "AlwaysAllow", "name": "all"}))
-    wait_for("both refusals", lambda: text_of(api_server.log).count("failed to reload") == 2)
+    wait_for("both refusals", lambda: api_server.log().count("failed to reload") == 2)
     list(write("c:", provider.url, anonymous=False))
-    wait_for("two more", lambda: text_of(api_server.log).count("failed to reload") == 4)
+    wait_for("two more", lambda: api_server.log().count("failed to reload") == 4)
     assert state() == ("b:17", 403, True)
 
 
@@ -220,10 +220,10 @@ def test_cel_sees_the_reason_and_the_error_of_a_decision(api):
         f"{check % 'pods'}.reason() == 'says the webhook' && !{check % 'pods'}.errored()",
         f"{check % 'leases'}.errored() && {check % 'leases'}.error().contains('allows and denies')",
     )
-    validations = [{"expression": f"!({' && '.join(expressions)})", "message": "both are known"}]
+    validations = [*({"expression": text} for text in expressions), {"expression": "false", "message": "both hold"}]
     api.create(*bound_policy("reasons", admission_rule("podtemplates"), validations=validations))
     spec = {"containers": [{"name": "a", "image": "a"}]}
-    assert "both are known" in api.post(api.path("podtemplates"), "a", 422, template={"spec": spec})["message"]
+    assert "both hold" in api.post(api.path("podtemplates"), "a", 422, template={"spec": spec})["message"]
 
 
 def test_a_failure_of_the_authorization_webhook_is_no_refusal(api, provider):

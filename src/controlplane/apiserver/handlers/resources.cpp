@@ -267,6 +267,8 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     co_return method_not_allowed();  // POST to an object, PUT to a collection
   }
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
+  const api::Subresource* sub = c->resource->subresource(c->info.subresource);
+  if (sub && sub->verbs == api::kCreate && !create) co_return method_not_allowed();
   SKIFF_CO_CHECK(response_format(*c, env_.clock->wall()));  // a bad Accept must prevent the write
   Value document;
   api::PatchType type = api::PatchType::merge;

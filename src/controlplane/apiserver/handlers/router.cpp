@@ -6,6 +6,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -15,8 +16,9 @@ Result<http::Response> component_statuses(Context& c, store::Revision revision, 
   c.warnings.emplace_back("v1 ComponentStatus is deprecated in v1.19+");
   registry::Listing listing;
   listing.revision = revision;
+  SKIFF_TRY(const auto labels, api::LabelSelector::parse(c.request.query.get("labelSelector")));
   for (const std::string_view name : {"controller-manager", "etcd-0", "scheduler"}) {
-    if (!c.info.name.empty() && c.info.name != name) continue;
+    if (c.info.name.empty() ? !labels.matches(api::Value()) : c.info.name != name) continue;
     api::Document<api::corev1::ComponentStatus> doc;
     doc.edit().metadata().set_name(name);
     doc.edit().conditions().add().set_type("Healthy").set_status("True").set_message("ok");

@@ -156,6 +156,8 @@ Http2::Http2(Connection& connection)
   nghttp2_option* options = nullptr;
   SKIFF_ENSURE(nghttp2_option_new(&options) == 0, "nghttp2 is out of memory");
   nghttp2_option_set_no_closed_streams(options, 1);
+  // Go's clients send such values, as in "Bearer " with an empty token, and its servers take them.
+  nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(options, 1);
   nghttp2_option_set_no_auto_window_update(options, 1);  // see Callbacks::data
   nghttp2_option_set_max_continuations(options, limits.header_bytes / kMaxFrameBytes + 1);
   nghttp2_option_set_stream_reset_rate_limit(options, kResetBurst, kResetsPerSecond);

@@ -45,6 +45,7 @@ void IncomingRequest::add_field(std::string_view name, std::string_view value) {
 }
 
 void IncomingRequest::add_header(std::string_view name, std::string_view value) {
+  value = trim(value, " \t");  // as in HTTP/1.1
   // ":authority" takes precedence over Host.
   if (name == "host" && request_.headers.has("Host")) return;
   if (name != "cookie") return request_.headers.add(std::string(name), std::string(value));

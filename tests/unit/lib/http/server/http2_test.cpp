@@ -45,7 +45,7 @@ TEST_CASE("HTTP/2 responses match HTTP/1.1") {
                 const std::string body(300'000, 'x');
                 Headers headers;
                 headers.add("cookie", "a=1");
-                headers.add("cookie", "b=2");
+                headers.add("cookie", "b=2 ");  // is trimmed
                 const auto echo = c.send_request("POST", "/echo?a=b%20c&d", body, headers);
                 const auto hello = c.get("/hello");
                 const auto head = c.send_request("HEAD", "/bytes?n=5", "", {});
