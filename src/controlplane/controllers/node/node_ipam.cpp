@@ -20,7 +20,8 @@ using CidrFamilies = std::vector<CidrAllocator>;
 
 // The pods of a virtual node need no routable addresses.
 bool lacks_pod_cidr(corev1::Node node) {
-  return node.spec().pod_cidrs().empty() && !node.deleting() && !wellknown::is_virtual(node.json());
+  return node.is_set() && node.spec().pod_cidrs().empty() && !node.deleting() &&
+         !wellknown::is_virtual(node.json());
 }
 
 Ranges occupied_ranges(corev1::Node node) {
