@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/domain_path.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -208,6 +209,7 @@ ErrorMessages network_errors(std::string_view s) {
   const auto network = Prefix::parse(s);
   if (!network) return cidr_errors(s);
   if (network->address.v4_mapped()) return {"must not have an IPv4-mapped IPv6 address"};
+  if (s.find("/0") < s.size() - 2) return {"must not have leading 0s in IP or prefix length"};
   if (network_of(*network) == *network) return {};
   return {"must not have bits set beyond the prefix length"};
 }
@@ -232,6 +234,10 @@ bool is_strict_subnet(std::string_view inner, std::string_view outer) {
 ErrorMessages host_name_errors(std::string_view s) {
   if (address_family(s) != AddressFamily::none) return {"must be a DNS name, not an IP address"};
   return dns1123_subdomain_errors(s);
+}
+
+bool is_domain_prefixed_path(std::string_view text) {
+  return domain_prefixed_path_errors(text).empty();
 }
 
 ErrorMessages domain_prefixed_path_errors(std::string_view s) {

@@ -5,6 +5,7 @@
 // token uses an unknown key, at most once per kMinRefetchInterval.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -19,20 +20,28 @@ namespace skiff::apiserver {
 
 // A signature verification key of a JSON Web Key Set (RFC 7517).
 struct JsonWebKey {
-  std::string id;         // kid; may be empty
-  std::string algorithm;  // alg; may be empty: any that fits the key
+  std::string id;  // kid; may be empty
   pki::VerificationKey key;
 };
-// Skips keys of unknown types. Fails with bad_request if the input is not a key set.
+// Skips keys of unknown types, and those for encryption. Fails with bad_request if the input is not
+// a key set.
 Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json);
 
-// The three parts of a token, decoded but not verified.
+// The three parts of a token, decoded but not verified. The rules are those of go-oidc and go-jose.
 struct ParsedToken {
   api::Value header;
   api::Value claims;
   std::string signature;
   std::string_view message;  // signed part; points into the token
   static Result<ParsedToken> parse(std::string_view token);
+
+  std::string issuer() const;
+  // Checks the types of the registered claims, the times and the audience. Fails with unauthorized.
+  Result<void> check_claims(const std::vector<std::string>& audiences, WallTime now) const;
+  // Whether the header is valid, and one of the keys verifies the signature with one of the
+  // algorithms.
+  bool is_signed_by(const std::vector<JsonWebKey>& keys,
+                    const std::vector<std::string>& algorithms) const;
 };
 
 // The claim validation and mapping rules of one `jwt` entry in an AuthenticationConfiguration.
@@ -43,6 +52,7 @@ class ClaimRules {
   // Fails with unauthorized if a rule rejects the claims. The caller adds the group
   // system:authenticated.
   Result<registry::User> user_of(const api::Value& claims) const;
+  const std::string& groups_claim() const noexcept { return groups_.claim; }  // may be empty
 
  private:
   using Program = api::cel::Program;
@@ -85,15 +95,17 @@ class JwtIssuer {
   const std::string& url() const noexcept { return url_; }
   // Authenticates a token that names this issuer. Fails with unauthorized and the reason.
   Task<Result<registry::User>> authenticate(std::string token);
+  // Replaces the signing keys by the provider's current ones.
+  Task<Result<void>> fetch_keys();
 
  private:
   JwtIssuer(Env env, ClaimRules rules)
       : env_(env), rules_(std::move(rules)), fetched_(env.executor) {}
-  bool signed_by_known_key(const ParsedToken& token) const;
-  Result<void> check_claims(const api::Value& claims) const;
   Task<void> refresh();
-  Task<Result<void>> fetch();
-  Task<Result<api::Value>> get(std::string url);
+  Task<Result<api::Value>> verified_claims(std::string token);
+  Task<Result<void>> resolve_distributed_groups(api::Value* claims);
+  std::shared_ptr<JwtIssuer> claims_provider(const std::string& url);
+  Task<Result<std::string>> get(std::string url, std::string bearer_token = "");
 
   Env env_;
   ClaimRules rules_;
@@ -101,7 +113,9 @@ class JwtIssuer {
   std::string discovery_url_;
   std::vector<std::string> audiences_;
   std::vector<std::string> algorithms_;
-  std::unique_ptr<http::Client> client_;
+  std::shared_ptr<http::Client> client_;
+  // The issuers of distributed claims, by URL.
+  std::map<std::string, std::shared_ptr<JwtIssuer>> claims_providers_;
   std::vector<JsonWebKey> keys_;
   std::optional<TimePoint> last_fetch_;
   bool fetching_ = false;

@@ -39,6 +39,15 @@ Result<void> read_timeout(Context& c) {
   return {};
 }
 
+// The HTTP server drops malformed parameters, as upstream's does. A write must not lose its dryRun
+// or its selector that way.
+Result<void> check_query_of_write(const http::Request& request) {
+  const std::size_t start = request.target.find('?');
+  if (request.method == http::Method::get || start == std::string::npos) return {};
+  SKIFF_CHECK(http::Query::parse(std::string_view(request.target).substr(start + 1)));
+  return {};
+}
+
 // A conversion is shared by reads and writes, and does not know its request.
 bool may_call_conversion_webhook(const Context& c) {
   return c.resource && c.resource->custom && c.resource->custom->conversion;
@@ -60,6 +69,21 @@ void warn_about_deprecation(Context& c) {
 bool matches_scope(const api::Resource& resource, const RequestInfo& info) {
   if (!resource.namespaced || !info.ns.empty()) return resource.namespaced != info.ns.empty();
   return info.name.empty() && (!resource.custom || info.verb == "list" || info.verb == "watch");
+}
+
+// Refuses the paths and methods that upstream has no route for, and impossible names.
+Result<void> check_route(const Context& c) {
+  if (!c.resource) return not_found_path();
+  const api::Resource& resource = *c.resource;
+  const RequestInfo& info = c.info;
+  if (!info.subresource.empty() && !resource.subresource(info.subresource))
+    return resource.custom ? registry::not_found_error(resource, info.name) : not_found_path();
+  if (!resource.custom && !info.rest.empty()) return not_found_path();
+  if (info.is_watch_path || (!resource.custom && c.request.method == http::Method::head))
+    return method_not_allowed();
+  if (info.name == "." || info.name == ".." || info.name.find('%') != std::string::npos)
+    return bad_request("a name may not be '.' or '..', nor contain '%'");
+  return {};
 }
 
 bool is_long_running(const Context& c) {
@@ -89,8 +113,9 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
     warn_about_deprecation(c);
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }
-  const Result<void> timeout = read_timeout(c);
-  if (!timeout) return reject(std::move(context), exchange, timeout.error());
+  Result<void> valid = check_query_of_write(c.request);
+  if (valid) valid = read_timeout(c);
+  if (!valid) return reject(std::move(context), exchange, valid.error());
   return serve(std::move(context), exchange);
 }
 
@@ -127,10 +152,8 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
 }
 
 Task<Result<http::Response>> Router::serve_resource(Context* c) {
-  if (!c->resource) co_return not_found_path();
+  SKIFF_CO_CHECK(check_route(*c));
   const api::Resource& resource = *c->resource;
-  const std::string& subresource = c->info.subresource;
-  if (!subresource.empty() && !resource.subresource(subresource)) co_return not_found_path();
   const std::string& verb = c->info.verb;
   if (verb == "get" || verb == "list") {
     if (resource.is("", "componentstatuses")) {

@@ -22,6 +22,7 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
 #include "skiff/node/runtime/shim.hpp"
+#include "spec/oci_config.hpp"
 #include "steps.hpp"
 
 // cmake/shim_image.c defines these in the static binary. In other programs, they are null.
@@ -101,12 +102,7 @@ Result<std::string> shim_plan(const SandboxContext& s) {
     add_pod_network_sysctls(steps, s.config);
   }
   for (const auto& [name, value] : s.config.sysctls) {
-    // A slash in a name stands for a dot in the kernel's: net.ipv4.conf.eth0/100.forwarding.
-    std::string path = name;
-    for (char& c : path) {
-      if (c == '.' || c == '/') c = c == '.' ? '/' : '.';
-    }
-    steps.begin(Step::write).text("/proc/sys/" + path).text(value);
+    if (!is_interface_sysctl(name)) steps.begin(Step::write).text(sysctl_path(name)).text(value);
   }
   protocol::Frame frame(protocol::Type::hello, 0);
   SKIFF_TRY(const std::string plan, steps.finish());
@@ -180,8 +176,8 @@ Result<void> mount_shm(const SandboxContext& s, const std::string& dir) {
   std::string shm = dir + "/shm";
   SKIFF_CHECK(make_directories(shm, 01777));
   std::string options = fmt::format("mode=1777,size={}", s.config.shm_size_bytes);
-  int r = sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
-                                   options.c_str());
+  int r =
+      sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV, options.c_str());
   if (r < 0) return errno_error(-r, "failed to mount the pod's /dev/shm");
   return {};
 }

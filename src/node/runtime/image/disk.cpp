@@ -18,6 +18,7 @@
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/random.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
@@ -36,9 +37,14 @@ std::string replaced_prefix() {
   return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
 }
 
-// The sum of the entries' hashes, so that their order does not matter.
-std::string layer_checksum(const std::string& layer, LayerCheck check) {
-  std::uint64_t sum = 0;
+// Each is the sum of the entries' hashes, so that their order does not matter.
+struct LayerChecksums {
+  std::string metadata;
+  std::string content;  // only for LayerCheck::content
+};
+
+LayerChecksums layer_checksums(const std::string& layer, LayerCheck check) {
+  std::uint64_t metadata = 0, content = 0;
   std::vector<char> buffer(128U << 10U);
   for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
     std::uint64_t hash = 0;
@@ -51,23 +57,28 @@ std::string layer_checksum(const std::string& layer, LayerCheck check) {
       add(fmt::format("{} {} {}", st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec));
     }
     if (S_ISLNK(st.st_mode)) add(links_in(AT_FDCWD, "")(file).value_or(""));
-    if (check == LayerCheck::content) {
-      for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
-      add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
-      const UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_CLOEXEC) : -1);
-      for (ssize_t n = 0; fd && (n = ::read(fd.get(), buffer.data(), buffer.size())) > 0;) {
-        add({buffer.data(), static_cast<std::size_t>(n)});
-      }
+    metadata += hash;
+    if (check != LayerCheck::content) return;
+    for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
+    add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
+    // Updating the access time would write each inode once more.
+    UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_NOATIME | O_CLOEXEC) : -1);
+    if (!fd && S_ISREG(st.st_mode)) fd.reset(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
+    for (off_t left = st.st_size; fd && left > 0;) {
+      const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
+      if (n <= 0) break;
+      add({buffer.data(), static_cast<std::size_t>(n)});
+      left -= n;
     }
-    sum += hash;
+    content += hash;
   });
-  return fmt::format("{:016x}", sum);
+  return {fmt::format("{:016x}", metadata), fmt::format("{:016x}", content)};
 }
 
 // The file checksums/ID: three fields.
 struct LayerRecord {
   std::uint64_t size = 0;
-  std::string metadata, content;  // layer_checksum()
+  std::string metadata, content;  // LayerChecksums
 };
 
 LayerRecord read_layer_record(const std::string& path) {
@@ -80,15 +91,23 @@ bool is_digest_name(const std::string& name) {
   return !sha256_digest_hex("sha256:" + name).empty();
 }
 
-// Whether a process that can set owners has unpacked the layer, and this one cannot. It would see
-// other owners, and must not replace the layer with a worse one.
-bool has_unknown_owners(const std::string& layer) {
-  if (can_set_owners()) return false;
+bool has_other_owners(const std::string& layer) {
   bool found = false;
   for_each_entry(layer, [&, user = ::geteuid(), group = ::getegid()](auto&, const struct stat& st) {
     found = found || st.st_uid != user || st.st_gid != group;
   });
   return found;
+}
+
+// Whether a process that can set owners has unpacked the layer, and this one cannot. It would see
+// other owners, and must not replace the layer with a worse one.
+bool has_unknown_owners(const std::string& layer) {
+  return !can_set_owners() && has_other_owners(layer);
+}
+
+// Each line has two IDs and the length of a range (user_namespaces(7)).
+std::vector<std::string> own_uid_map() {
+  return split_nonempty<std::string>(files::read_or_empty("/proc/self/uid_map"), " \n");
 }
 
 bool needs_owners(const std::string& layer) {
@@ -106,8 +125,7 @@ Result<void> sync_file_system(const std::string& path) {
 bool may_be_mounted(std::string_view name) { return name.starts_with(replaced_prefix()); }
 
 bool can_set_owners() {
-  // Each line has two IDs and the length of a range (user_namespaces(7)).
-  const auto map = split_nonempty<std::string>(files::read_or_empty("/proc/self/uid_map"), " \n");
+  const auto map = own_uid_map();
   return ::geteuid() == 0 && !(map.size() == 3 && map[2] == "1");
 }
 
@@ -152,7 +170,32 @@ Result<ImageIndex> ImageDisk::open() const {
               {{"image", tags.empty() ? image.first : *tags.begin()}});
     return true;
   });
+  if (!index.records_owners) flag_lost_owners(index);
   return index;
+}
+
+// Nearly every image with a user other than root has a file of that user. If none is left, only
+// the registry can tell whether there was one.
+void ImageDisk::flag_lost_owners(ImageIndex& index) const {
+  index.records_owners = true;
+  const auto map = own_uid_map();
+  const bool is_rootless = map.size() >= 3 && map[2] != "4294967295";
+  if (!is_rootless || cache_) return;
+  const auto has_owners = [this](const auto& id) { return has_other_owners(layer_path(id)); };
+  for (const auto& [id, image] : index.images) {
+    if (std::ranges::any_of(image.layers, has_owners)) continue;
+    for (const std::string& layer : image.layers) {
+      const UniqueFd root(::open(layer_path(layer).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+      set_layer_flag(root.get(), kLostOwnersFlag);
+    }
+  }
+  for (auto& [id, image] : index.images) {
+    image.lost_owners =
+        std::ranges::any_of(image.layers, std::bind_front(&ImageDisk::has_lost_owners, this));
+  }
+  if (const auto written = write_index(index.encode()); !written) {
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
+  }
 }
 
 Result<ImageIndex> ImageDisk::read_index() const {
@@ -236,8 +279,9 @@ bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
   const LayerRecord record = read_layer_record(record_path(id));
   const std::string path = layer_path(id);
   if (::access(path.c_str(), F_OK) != 0 || needs_owners(path)) return false;
-  return layer_checksum(path, check) ==
-             (check == LayerCheck::content ? record.content : record.metadata) ||
+  const LayerChecksums sums = layer_checksums(path, check);
+  return (check == LayerCheck::content ? sums.content == record.content
+                                       : sums.metadata == record.metadata) ||
          (cache_ && has_unknown_owners(path));
 }
 
@@ -279,9 +323,8 @@ Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill
 // replaced if it differs.
 Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer& layer) const {
   const std::string target = layer_path(layer.diff_id);
-  const std::string content = layer_checksum(staging, LayerCheck::content);
-  const std::string record =
-      fmt::format("{} {} {}\n", layer.size, layer_checksum(staging, LayerCheck::metadata), content);
+  const auto [metadata, content] = layer_checksums(staging, LayerCheck::content);
+  const std::string record = fmt::format("{} {} {}\n", layer.size, metadata, content);
   // Written beside the staging directory, since two threads may store the same layer.
   const std::string new_record = staging + ".record";
   const UniqueFd file(::open(new_record.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
@@ -291,11 +334,10 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
     if (::rename(from.c_str(), to.c_str()) == 0 || errno == EEXIST || errno == ENOTEMPTY) return {};
     return errno_error(errno, "failed to store " + to);
   };
-  struct stat old {};
-  const bool exists = ::stat(target.c_str(), &old) == 0;
+  const bool exists = ::access(target.c_str(), F_OK) == 0;
   if (exists && cache_ && has_unknown_owners(target)) return {};
-  const bool is_same =
-      exists && !needs_owners(target) && layer_checksum(target, LayerCheck::content) == content;
+  const bool is_same = exists && !needs_owners(target) &&
+                       layer_checksums(target, LayerCheck::content).content == content;
   // Other stores use a layer as soon as it is in the cache, also after a power cut.
   if (cache_ && !is_same) SKIFF_CHECK(sync_file_system(staging));
   if (!is_same || files::read_or_empty(record_path(layer.diff_id)) != record) {
@@ -306,8 +348,14 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
     log::warn("runtime", "replacing a damaged image layer; restart the containers that use it",
               {{"layer", layer.diff_id}});
     const std::string replaced = fmt::format("{}/ingest/{}{}-{}", layer_root(), replaced_prefix(),
-                                             layer.diff_id, old.st_ino);
-    // Another process may have been faster.
+                                             layer.diff_id, SystemRandom().uuid());
+    // Other processes must find a layer at every moment.
+    SKIFF_CHECK(move(staging, replaced));
+    if (::renameat2(AT_FDCWD, replaced.c_str(), AT_FDCWD, target.c_str(), RENAME_EXCHANGE) == 0) {
+      return {};
+    }
+    if (errno != EINVAL) return errno_error(errno, "failed to store " + target);
+    SKIFF_CHECK(move(replaced, staging));  // the file system cannot do that
     SKIFF_CHECK(ignore_error(Code::not_found, move(target, replaced)));
   }
   return move(staging, target);
@@ -316,12 +364,20 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& digest, const UnpackLimits& limits) const {
   return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
+    // Hashed here, which is in parallel with the child's work.
+    Sha256 hash;
+    const ByteSource hashed = [&] {
+      auto bytes = source();
+      if (bytes && !digest.empty()) hash.update({bytes->data(), bytes->size()});
+      if (cache_ && !digest.empty()) cache_->report_progress(digest);
+      return bytes;
+    };
     SKIFF_TRY(const UnpackedLayer layer, confined_
-                                             ? unpack_layer_confined(source, jail, limits)
-                                             : unpack_layer(source, jail + kJailedLayer, limits));
-    if (!digest.empty() && layer.digest != digest) {
+                                             ? unpack_layer_confined(hashed, jail, limits)
+                                             : unpack_layer(hashed, jail + kJailedLayer, limits));
+    if (const std::string actual = hash.finish(); !digest.empty() && actual != digest) {
       return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
-                                 digest, layer.digest));
+                                 digest, actual));
     }
     if (layer.diff_id != diff_id) {
       return invalid(
@@ -338,11 +394,7 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  const ByteSource source = [&, read = read_from(fd.get())] {
-    if (cache_) cache_->report_progress(digest);
-    return read();
-  };
-  return unpack(source, diff_id, digest, limits);
+  return unpack(read_from(fd.get()), diff_id, digest, limits);
 }
 
 std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {

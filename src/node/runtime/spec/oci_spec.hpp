@@ -19,6 +19,9 @@ struct HostDevice {
   std::string access = "rwm";
 };
 
+// The file of a sysctl.
+std::string sysctl_path(std::string name);
+
 namespace oci {
 
 using Strings = std::vector<std::string>;
@@ -27,6 +30,9 @@ struct Process {
   bool terminal = false;
   UserIds user;
   Strings args, env;
+  // HOME in `env` is a default from the image. The shim looks it up again, since a volume or the
+  // container may replace /etc/passwd.
+  bool default_home = false;
   std::string cwd;
   Strings bounding, effective, permitted;  // capabilities
   bool no_new_privileges = false;
@@ -56,6 +62,7 @@ struct Spec {
   std::vector<Mount> mounts;
   StringMap annotations;
   std::vector<Namespace> namespaces;
+  StringMap sysctls;
   std::vector<IdMapping> uid_mappings, gid_mappings;
   std::string cgroups_path, mount_label;
   std::vector<sys::DeviceRule> device_rules;
