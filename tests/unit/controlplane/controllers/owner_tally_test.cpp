@@ -313,7 +313,7 @@ TEST_CASE("a Job reaches its deadline on time while the creation of its pods kee
   CHECK(finished_condition(w).reason() == "DeadlineExceeded");
 }
 
-TEST_CASE("a Job whose pods are refused sends one batch, and retries within a minute") {
+TEST_CASE("a Job whose pods are refused sends one pod, and retries within a minute") {
   Workload w = job("parallelism: 0");
   int refused = 0;
   w.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
@@ -323,7 +323,7 @@ TEST_CASE("a Job whose pods are refused sends one batch, and retries within a mi
   };
   w.patch(w.ref, "spec: {parallelism: 200}");
   w.loop.run(1ms);
-  CHECK(refused == 50);
+  CHECK(refused == 1);
   w.loop.run(25min);
   w.api.check_admission = nullptr;
   w.loop.run(61s);
