@@ -6,6 +6,8 @@
 //   10.41.2N+1.0/24   load balancers, and at its end the link to the host (host_link.hpp)
 #pragma once
 
+#include <fmt/format.h>
+
 #include <string>
 #include <vector>
 
@@ -35,9 +37,7 @@ struct ClusterNetwork {
   IpAddress machine(int n) const { return address(n); }
   IpAddress bridge() const { return address(254); }
   IpAddress balancer(int n) const { return address(256 + n); }
-  std::string host_link_name() const {
-    return std::string(kHostLinkPrefix) + std::to_string(number);
-  }
+  std::string host_link_name() const { return fmt::format("{}{}", kHostLinkPrefix, number); }
   Prefix host_end_of_link() const { return {address(256 + 253), 30}; }
   Prefix inner_end_of_link() const { return {address(256 + 254), 30}; }
 
