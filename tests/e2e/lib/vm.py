@@ -172,6 +172,17 @@ class Machine:
         shutil.rmtree(self.home)
 
 
+def start_docker(home, *flags):
+    """Starts Debian's Docker in a sandbox of the guest, and returns its command."""
+    os.environ["PATH"] = f"{DOCKER}/usr/bin:{DOCKER}/usr/sbin:{os.environ['PATH']}"
+    sandbox.logs.append(home / "log")
+    with open(home / "log", "w") as log:
+        daemon = "dockerd", "--data-root", home / "root", "--log-level", "warn", *flags
+        subprocess.Popen(daemon, stdout=log, stderr=log)
+    wait_for("Docker", lambda: subprocess.run(["docker", "ps"], capture_output=True).returncode == 0, pause=1)
+    return ["docker"]
+
+
 def run(commands, kernel_options="", result=os.devnull):
     """Runs each list of arguments, and returns 0 if all succeed. What they write to RESULT_PORT goes to the file `result`."""
     release = fetch_kernel()
@@ -241,7 +252,7 @@ def main(names):
 
         return vm_systemd.main(names[1:])
     tools.kubectl()  # the guest cannot download it
-    if any(name.startswith("container_image") for name in names) and not DOCKER.exists():
+    if any(name.startswith(("container_image", "docker")) for name in names) and not DOCKER.exists():
         for package in "docker.io", "docker-cli":  # Debian 12 has both programs in the first
             if output("apt-cache", "madison", package):
                 unpack(package, DOCKER)

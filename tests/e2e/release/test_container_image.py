@@ -29,15 +29,6 @@ SERVICES, REGISTRY, DASHBOARD, INGRESS = 9880, 5005, 9800, 8080
 CANARY = "canary-7f3a91c4"
 
 
-def start_docker(home):
-    os.environ["PATH"] = f"{vm.DOCKER}/usr/bin:{vm.DOCKER}/usr/sbin:{os.environ['PATH']}"
-    sandbox.logs.append(home / "log")
-    with open(home / "log", "w") as log:
-        subprocess.Popen(["dockerd", "--data-root", home / "root", "--log-level", "warn"], stdout=log, stderr=log)
-    wait_for("Docker", lambda: run("docker", "ps", ok=False).returncode == 0, pause=1)
-    return ["docker"]
-
-
 @pytest.fixture(scope="module")
 def engine():
     """Runs a command of the engine, which has IMAGE and BUSYBOX."""
@@ -47,7 +38,7 @@ def engine():
     home = sandbox.directory()
     podman = ["podman", *(f"--{name}={home / name}" for name in ("root", "runroot", "tmpdir"))]
     podman += "--cgroup-manager cgroupfs --events-backend none --runtime runc".split()
-    program = start_docker(home) if sandbox.IN_VM else podman
+    program = vm.start_docker(home) if sandbox.IN_VM else podman
 
     def engine(line, *args, **options):
         return run(*program, *shlex.split(line), *args, **options)
