@@ -9,7 +9,8 @@ import tools
 from api import condition
 from clusters import NO_NODE
 from common import run, wait_for
-from manifests import manifest, owned_by
+from extensions import Webhook
+from manifests import busybox_pod, manifest, owned_by
 from nodes import Server
 from sample_apiserver import BASE, GROUP, SCHEMA, VERSION, SampleApiServer
 from x509 import RSA_KEY, new_certificate
@@ -102,6 +103,17 @@ def test_its_kinds_are_like_all_others(server, harbor):
     assert user == "system:admin" and "system:masters" in groups
 
 
+@pytest.mark.isolated
+def test_openapi_v2_stands_in_for_v3(server, harbor):
+    harbor.has_openapi_v3 = False
+    server.api.patch("apiservice", NAME, {"spec": {"versionPriority": 11}})  # its documents are read again
+    url = server.api.expect(200, "GET", "/openapi/v3")["paths"][BASE[1:]]["serverRelativeURL"]
+    listing = server.api.expect(200, "GET", url)["paths"][BASE + "/namespaces/{namespace}/ships"]["get"]
+    content = {"application/json": {"schema": {"$ref": "#/components/schemas/" + SCHEMA}}}
+    assert listing["responses"]["200"] == {"description": "OK", "content": content}
+    assert "Where she comes from" in server.kubectl("explain", "ship.spec.flag").stdout
+
+
 def test_a_token_is_not_forwarded(api, harbor):
     token = api.token("default")
     api.as_user(token).expect(200, "GET", BASE)
@@ -126,6 +138,16 @@ def test_redirects_are_refused(api, harbor):
         api.expect(plain, "GET", path + "/moved")
         api.expect(upgraded, "GET", path + "/moved", headers={"Connection": "Upgrade", "Upgrade": "echo"})
         api.close()
+
+
+def test_logs_can_be_read_from_a_kubelet_that_is_not_trusted(api):
+    kubelet = Webhook(lambda *_: b"a line")
+    status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}]}
+    status["daemonEndpoints"] = {"kubeletEndpoint": {"Port": kubelet.server_port}}
+    api.create(manifest("Node", "untrusted", status=status), busybox_pod("p", nodeName="untrusted"))
+    api.expect(500, "GET", api.path("pod", "p", subresource="log"))
+    assert api.logs("p", insecureSkipTLSVerifyBackend="true") == "a line"
+    api.expect(500, "GET", api.path("pod", "p", subresource="log"))
 
 
 def test_upgrades_are_proxied(api, harbor):

@@ -20,7 +20,7 @@ Result<void> impersonate_and_authorize(Context& c, AccessChecks& checks) {
   Result<void> allowed = checks.require(*c.user, attributes_of(c), &decided);
   c.reason = std::move(decided.reason);
   if (allowed || decided.error.empty()) return allowed;
-  return Error{Code::internal, "Internal error occurred: " + decided.error};
+  return registry::internal_error(decided.error);
 }
 
 void set_route_attributes(Context& c) {
@@ -46,6 +46,8 @@ std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
   audited.user = c.real_user.get();
   if (c.user && c.user != c.real_user) audited.impersonated = c.user.get();
   audited.anonymous = c.real_user == Authenticator::anonymous();
+  audited.impersonation_constraint = c.impersonation_constraint;
+  audited.decided = c.user != nullptr;
   audited.id = c.audit_id;
   audited.allowed = allowed.has_value();
   audited.reason = c.reason;
@@ -131,7 +133,9 @@ Task<Result<void>> FilterChain::check_consistently(Context* c) {
 Task<void> FilterChain::with_async_auth(std::unique_ptr<Context> context,
                                         http::Exchange* exchange) {
   Result<void> allowed;
-  if (registry_.store().may_lag() && has_credentials(context->request)) {
+  const http::Request& request = context->request;
+  if (registry_.store().may_lag() &&
+      (has_credentials(request) || authentication_.admits_anonymous(request.path))) {
     allowed = co_await check_consistently(context.get());
   } else {
     allowed = co_await check_access(context.get());

@@ -4,6 +4,7 @@
 
 #include "common/status.hpp"
 #include "handlers/encoding.hpp"
+#include "handlers/future_revision.hpp"
 #include "request/context.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/selector.hpp"
@@ -33,7 +34,7 @@ constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than 
 // As upstream, for the events that precede the removal of a CRD, such as its objects' deletions.
 constexpr Duration kDrainAfterChange = std::chrono::seconds(1);
 
-// Whether two states of a CRD differ in their spec. Deletion also raises the generation.
+// Whether two states of a CRD differ in their spec. In 0.1.0, deletion raised the generation.
 bool has_other_spec(const store::ItemPtr& first, const store::ItemPtr& now) {
   if (!first || !now || first == now) return first != now;
   const api::ObjectPtr a = api::Object::wrap(nullptr, first->value);
@@ -411,6 +412,8 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   if (requires_leader && registry_.store().leader_role() == store::LeaderRole::none) {
     SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
+  if (request.options.send_initial_events == true)
+    co_await wait_for_revision(env_.clock, &registry_.store(), request.options.resource_version);
   const TimePoint end = env_.clock->now() + request.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();

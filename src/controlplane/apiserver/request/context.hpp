@@ -28,9 +28,10 @@ struct Context {
   const Route* route = nullptr;  // null for other paths
   // The result of route->attributes, kept so that the route can serve what was authorized.
   std::unique_ptr<const Attributes> route_attributes;
-  UserPtr user;        // the effective user
-  UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
-  std::string reason;  // the authorizer's reason for its decision, if any
+  UserPtr user;       // the effective user
+  UserPtr real_user;  // the authenticated user; differs only with Impersonate-User
+  std::string_view impersonation_constraint;  // the verb that allowed a constrained impersonation
+  std::string reason;                         // the authorizer's reason for its decision, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow_schema;  // null: it is not classified
   // Set if the request was authorized without a read barrier: see registry::WriteContext.
@@ -49,10 +50,8 @@ Attributes attributes_of(const Context& c);
 // before the response header is sent.
 void finish_response(Context& c, http::Response& response);
 
-// Converts a response with a Status from JSON to YAML if the request prefers that.
-http::Response in_preferred_text(const Context& c, http::Response status);
-
-// Returns `error` as a Status, in_preferred_text().
+// Returns `error` as a Status, in the encoding that the request prefers. As upstream, an unknown
+// path outside the built-in API groups gets plain text.
 http::Response error_response(const Context& c, const Error& error);
 
 // Responds with error_response().
