@@ -36,7 +36,8 @@ TEST_CASE("proxies are chosen as in Go") {
     for (const char* name : kVariables) ::unsetenv(name);
   });
   const char* other = std::getenv("SKIFF_PROXIES");
-  std::ifstream in(other ? other : test::source_path("tests/unit/lib/http/testdata/proxies.txt"));
+  std::ifstream in(other ? other
+                         : skiff::test::source_path("tests/unit/lib/http/testdata/proxies.txt"));
   int count = 0;
   for (std::string line; std::getline(in, line); ++count) {
     std::string_view fields = line;
