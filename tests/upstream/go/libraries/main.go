@@ -1,8 +1,8 @@
 // Writes generated inputs with the verdicts of the Go libraries that Kubernetes uses, one file for
 // each library. The unit tests read them through tests/support/go_verdicts.hpp.
 //
-//	go run ./libraries -out libraries/testdata       the recorded samples
-//	go run ./libraries -out DIR -count N [NAME...]   N inputs for each library
+//	go run . -out testdata                 the recorded samples
+//	go run . -out DIR -count N [NAME...]   N inputs for each library
 package main
 
 import (
