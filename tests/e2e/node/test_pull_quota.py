@@ -29,6 +29,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             gateway.requests.append(kind)
             if kind in gateway.refusals:
                 status, headers, body = gateway.refusals[kind], {}, b'{"errors": [{"message": "the reason"}]}'
+        if status is None:
+            return  # closes the connection
         if first := int(self.headers.get("Range", "bytes=0-")[6:-1]):
             status, body = 206, body[first:]
             headers["Content-Length"] = str(len(body))
@@ -136,6 +138,7 @@ def test_a_failed_head_fails_the_pull(hub):
         (403, "the reason", [HEAD, GET]),
         (429, "429", [HEAD] * 5),
         (503, "503", [HEAD] * 2),
+        (None, "closed the connection", [HEAD] * 5),
     ):
         hub.refusals = {HEAD: status, GET: status}
         assert hub.pull(error=error) == requests

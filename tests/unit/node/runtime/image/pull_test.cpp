@@ -28,11 +28,8 @@ class FakeRegistry final : public http::Handler {
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     ++requests[request.path];
-    if (request.path.ends_with("/manifests/1") && dropped-- > 0) {
-      exchange.abort();
-      co_return;
-    }
     exchange.respond(answer(request));
+    co_return;
   }
 
   TestImage parts;
@@ -42,7 +39,6 @@ class FakeRegistry final : public http::Handler {
   bool redirects = false;
   bool oauth = false;  // the token server knows only POST
   int range_status = 206;
-  int dropped = 0;       // initial requests for the tag whose connection is closed
   int broken_blobs = 0;  // initial layer requests that get 503
   std::map<std::string, int> requests;
   std::vector<std::string> ranges;
@@ -276,10 +272,6 @@ TEST_CASE("pulling from unusual registries") {
     keys.add(registry.host(), {"user", "pass", ""});
     CHECK(loop.run(store->pull(ref, keys)).has_value());
     CHECK(registry.requests["/token"] == 1);
-  }
-  SECTION("a closed connection is tried again") {
-    registry.dropped = 3;
-    CHECK(loop.run(store->pull(ref)).has_value());
   }
   SECTION("a range may come with status 200") {
     registry.range_status = 200;
