@@ -85,7 +85,8 @@ def test_a_scale_can_be_applied_in_either_version(api, w):
     scale(200, w.v2, 3)
     found = api.get(w.v2, "a")
     owned = {one["manager"]: set(one["fieldsV1"]["f:spec"]) for one in found["metadata"]["managedFields"]}
-    assert found["spec"]["replicas"] == 3 and owned == {"e2e": {"f:color", "f:tier"}, "scaler": {"f:replicas"}}
+    # A manager that keeps the count also keeps its version.
+    assert found["spec"]["replicas"] == 3 and owned == {"e2e": {"f:color", "f:tier"}, "scaler": {"f:size"}}
 
 
 def test_concurrent_writers_in_two_versions_lose_nothing(api, w):

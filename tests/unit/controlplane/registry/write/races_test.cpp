@@ -111,9 +111,10 @@ TEST_CASE("race: an eviction uses the budget as it is after admission") {
 TEST_CASE("race: a pod that becomes ready during its eviction is protected by its budget") {
   Server s;
   s.add_budget("0");
-  int protected_pods = 0, evicted_pods = 0;
-  // The eviction has a growing head start, until it always wins.
-  for (int steps = 0; evicted_pods < 3; ++steps) {
+  int between_commits = 0;
+  // The eviction has a growing head start, until it ends before the patch begins.
+  bool ended_first = false;
+  for (int steps = 0; !ended_first; ++steps) {
     const std::string name = fmt::format("p{}", steps);
     const client::Ref pod = kPods.at("default", name), status = pod.sub("status");
     s.add_pod(name);
@@ -124,20 +125,21 @@ TEST_CASE("race: a pod that becomes ready during its eviction is protected by it
         s.io, s.client->create(pod.sub("eviction"), yaml("metadata: {name: " + name + "}"), {}),
         [&](const std::exception_ptr&, Result<ObjectPtr> done) { eviction = std::move(done); });
     for (int i = 0; i < steps && !eviction; ++i) s.step();
-    const auto running =
-        s.run(s.client->patch(status, api::PatchType::merge, yaml("status: {phase: Running}"), {}));
+    ended_first = eviction.has_value();
+    const Value patch = yaml("status: {phase: Running}");
+    const auto running = s.run(s.client_of(0).patch(status, api::PatchType::merge, patch, {}));
     while (!eviction) s.step();
     INFO("steps: " << steps);
     if (running && !(*running)->deleting()) {
-      ++protected_pods;
+      if ((*running)->json().find("DisruptionTarget") != std::string::npos) ++between_commits;
       CHECK(eviction->error().code == Code::too_many_requests);
       CHECK(s.get(pod));
     } else {
-      ++evicted_pods;
       CHECK(*eviction);
     }
   }
-  CHECK(protected_pods > 0);
+  // On one server, the second step takes the pod's lock before any other write.
+  if (s.client != &s.client_of(0)) CHECK(between_commits > 0);
 }
 
 TEST_CASE("race: a write that names a UID does not change another object of that name") {
