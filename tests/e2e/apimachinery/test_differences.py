@@ -28,6 +28,13 @@ def test_a_dry_run_of_a_deletion_with_a_body_deletes_nothing(admin, either):
     admin.expect(either(404, 200), "GET", CORE + "configmaps/kept")
 
 
+def test_a_malformed_query_parameter_is_ignored_only_in_a_read(admin, either):
+    admin.post(CORE + "configmaps", "selected")
+    admin.expect(200, "GET", CORE + "configmaps?labelSelector=a%zz")
+    admin.expect(either(200, 400), "DELETE", CORE + "configmaps/selected?dryRun=All;")
+    admin.expect(either(404, 200), "GET", CORE + "configmaps/selected")
+
+
 def test_causes_name_the_invalid_fields(admin, either):
     fields = lambda status: {cause["field"] for cause in status["details"]["causes"]}
     found = fields(admin.post("/api/v1/nodes", "tainted", 422, spec={"taints": [{"key": "a"}]}))

@@ -7,9 +7,9 @@
 namespace skiff::http::go_libraries_test {
 
 TEST_CASE("as in Go: query strings") {
-  test::check_go_verdicts("queries", [](const std::string& text) {
+  skiff::test::check_go_verdicts("queries", [](const std::string& text) {
     Request request{.target = "/?" + text};
-    if (split_target(request)) return std::string(test::kRefused);
+    if (split_target(request)) return std::string(skiff::test::kRefused);
     std::multimap<std::string, std::string> by_name(request.query.begin(), request.query.end());
     Query sorted;
     for (const auto& [name, value] : by_name) sorted.add(name, value);
