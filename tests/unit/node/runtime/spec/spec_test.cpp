@@ -276,9 +276,10 @@ TEST_CASE("the OCI configuration of containers with extra privileges") {
     CHECK(c["linux"]["resources"]["cpu"]["period"].as_int() == 100'000);
     CHECK(c["linux"]["resources"]["pids"]["limit"].as_int() == 9);
   }
-  SECTION("nonsense") {
-    f.container.security.add_capabilities = {"WINGS"};
-    CHECK(make_oci_config(f.in).has_error());
+  SECTION("unknown capabilities grant nothing") {
+    const Value before = f.config();
+    f.container.security.add_capabilities = {"WINGS", "CAP_SYS_ADMIN"};
+    CHECK((f.config() == before));
   }
 }
 
