@@ -84,7 +84,13 @@ TEST_CASE("no text from a client can add fields or lines to the audit log") {
     info.verb = info.resource = info.ns = info.name = text;
     const registry::User user{.name = text};
     const auto events =
-        events_of(AuditLevel::metadata, {&request, &info, &user, &user, text, false, text},
+        events_of(AuditLevel::metadata,
+                  {.request = &request,
+                   .info = &info,
+                   .user = &user,
+                   .impersonated = &user,
+                   .id = text,
+                   .reason = text},
                   [&](AuditEntry& entry) {
                     entry.annotations()[text] = text;
                     entry.responded(
