@@ -50,7 +50,9 @@ Error bad_patch(const Write& patch, const Value& doc, const std::string& reason)
 Result<void> report_strict_errors(const Target& target, const Value& doc,
                                   std::vector<std::string> problems, const WriteContext& context,
                                   const Write* patch) {
-  problems.insert(problems.begin(), context.duplicate_fields.begin(),
+  // Upstream reads a patch before its result. In an object it follows the order of the text, which
+  // is not known here; the conformance suite expects an unknown field before a duplicate.
+  problems.insert(patch ? problems.begin() : problems.end(), context.duplicate_fields.begin(),
                   context.duplicate_fields.end());
   if (problems.empty() || context.field_validation == FieldValidation::ignore) return {};
   if (context.field_validation == FieldValidation::warn) {
