@@ -63,6 +63,24 @@ def test_a_webhook_that_changes_the_namespace_is_called_once(admin, intercept, h
     assert len(hooks.calls) == 2
 
 
+@pytest.mark.parametrize(
+    "name, kind, operations, status",
+    [
+        ("added", "Namespace", [{"op": "add", "path": "/metadata/namespace", "value": "default"}], 201),
+        ("removed", "ConfigMap", [{"op": "remove", "path": "/metadata/namespace"}], 201),
+        ("untyped", "ConfigMap", [{"op": "remove", "path": path} for path in ("/kind", "/apiVersion")], 201),
+        ("moved", "ConfigMap", [{"op": "replace", "path": "/metadata/namespace", "value": "kube-system"}], 400),
+    ],
+)
+def test_a_patch_of_the_namespace_or_type(admin, intercept, name, kind, operations, status):
+    intercept(lambda _: patch_response(*operations))
+    response = admin.request("POST", admin.path(kind), marked(kind, name))
+    assert response.status == status
+    if status == 201:
+        namespace = response.body["metadata"].get("namespace")
+        assert (response.body["kind"], namespace) == (kind, "default" if kind == "ConfigMap" else None)
+
+
 def test_concurrent_services_keep_what_their_webhooks_saw(admin, intercept, hooks):
     together = threading.Barrier(20, timeout=25)
     intercept(lambda _: together.wait() and None, "Validating", timeoutSeconds=30)

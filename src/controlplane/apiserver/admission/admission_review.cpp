@@ -94,6 +94,24 @@ void insert_managed_fields(Value& doc, const Value& list) {
       api::ListView<metav1::ManagedFieldsEntry>(list));
 }
 
+// As for a client's object, a missing namespace is set, and that of a cluster-scoped one dropped.
+static Result<void> restore_namespace(Value& doc, std::string_view ns) {
+  const std::string given = api::object_meta(doc).namespace_();
+  if (given == ns) return {};
+  if (!given.empty() && !ns.empty())
+    return bad_request("admission changed the namespace of the object to " + given);
+  api::edit<metav1::PartialObjectMetadata>(doc).metadata().set_namespace(api::omit_empty(ns));
+  return {};
+}
+
+// Upstream decodes a built-in object into the type that it sent, so it needs neither field.
+static void restore_type_meta(Value& doc, metav1::PartialObjectMetadata sent) {
+  const auto object = api::edit<metav1::PartialObjectMetadata>(doc);
+  if (object.view().kind().empty()) object.set_kind(api::omit_empty(sent.kind()));
+  if (object.view().api_version().empty())
+    object.set_api_version(api::omit_empty(sent.api_version()));
+}
+
 Result<void> VersionedAttributes::accept_mutation(Value next, UnknownFields unknown_fields) {
   const metav1::PartialObjectMetadata before(object);
   if (before.kind() == resource->kind) {
@@ -111,12 +129,12 @@ Result<void> VersionedAttributes::accept_mutation(Value next, UnknownFields unkn
     api::apply_defaults(*resource, next);
     insert_managed_fields(next, managed_fields);
   }
+  SKIFF_CHECK(restore_namespace(next, before.metadata().namespace_()));
+  if (!resource->custom) restore_type_meta(next, before);
   const metav1::PartialObjectMetadata after(next);
   const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
-                    after.metadata().namespace_() == before.metadata().namespace_() &&
                     (old.is_null() || after.metadata().name() == before.metadata().name());
-  if (!same)
-    return Error{Code::internal, "the kind, version, namespace or name of the object was changed"};
+  if (!same) return Error{Code::internal, "the kind, version or name of the object was changed"};
   object = std::move(next);
   return {};
 }

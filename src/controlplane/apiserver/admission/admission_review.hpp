@@ -23,7 +23,7 @@ struct VersionedAttributes {
 
   enum class UnknownFields : std::uint8_t { drop, refuse };
   // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
-  // client input. Its identity must not change.
+  // client input. Its identity must not change; parts that it lost are restored.
   Result<void> accept_mutation(api::Value next, UnknownFields unknown_fields);
 };
 
