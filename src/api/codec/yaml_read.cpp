@@ -37,7 +37,8 @@ std::size_t expansion_cost(const Value& v) {
 
 // In go-yaml v2, `<<` sets its keys where it stands, like any other entry. In v3 and in YAML's
 // specification, it only adds the keys that the mapping lacks.
-enum class Merges : std::uint8_t { overwrite, add_missing };
+// v3_text also reads untagged scalars, except null, as the strings that were written.
+enum class Dialect : std::uint8_t { v2, v3, v3_text };
 
 // Upstream converts through JSON, where 1.0 is written as 1 and becomes an integer.
 Value as_read_from_json(Value v) {
@@ -55,7 +56,7 @@ bool has_infinity_or_nan(const Value& v) {
 class Reader {
  public:
   Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
-         Merges merges);
+         Dialect dialect);
   ~Reader() { yaml_parser_delete(&parser_); }
   Reader(const Reader&) = delete;
   Reader& operator=(const Reader&) = delete;
@@ -96,7 +97,7 @@ class Reader {
   yaml_parser_t parser_{};
   ParseLimits limits_;
   std::vector<std::string>* duplicates_;
-  Merges merges_;
+  Dialect dialect_;
   std::vector<Frame> frames_;
   std::unordered_map<std::string, std::optional<YamlScalar>> anchors_;  // empty: still open
   std::size_t expansion_ = 0;
@@ -106,8 +107,8 @@ class Reader {
 };
 
 Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
-               Merges merges)
-    : limits_(limits), duplicates_(duplicates), merges_(merges) {
+               Dialect dialect)
+    : limits_(limits), duplicates_(duplicates), dialect_(dialect) {
   SKIFF_ENSURE(yaml_parser_initialize(&parser_) == 1, "no memory for a YAML parser");
   if (text.empty()) text = "";  // libyaml requires a non-null pointer
   yaml_parser_set_input_string(&parser_, reinterpret_cast<const unsigned char*>(text.data()),
@@ -212,7 +213,10 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   const std::string_view text(reinterpret_cast<const char*>(s.value), s.length);
   if (s.tag == nullptr) {
     if (s.plain_implicit == 0) return YamlScalar{YamlTag::string, text};
-    return resolve_yaml(text);
+    YamlScalar node = resolve_yaml(text);
+    if (dialect_ == Dialect::v3_text && node.tag != YamlTag::null && node.tag != YamlTag::merge)
+      return YamlScalar{YamlTag::string, text};
+    return node;
   }
   const std::string_view tag(reinterpret_cast<const char*>(s.tag));
   if (s.plain_implicit != 0 && text == "<<") return YamlScalar{YamlTag::merge, text};  // "! <<"
@@ -340,7 +344,7 @@ Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
   }
   if (!std::ranges::all_of(sources, &Value::is_object))
     return error(event, "map merge requires map or sequence of maps as the value");
-  if (merges_ == Merges::add_missing) {
+  if (dialect_ != Dialect::v2) {
     std::ranges::move(sources, std::back_inserter(frame.merges));
     return {};
   }
@@ -391,11 +395,11 @@ bool unescape_apostrophes(std::string& text, std::size_t characters) {
 // so the text is read again after each string that has one.
 template <class Read>
 auto read_yaml(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
-               Merges merges, Read read) {
+               Dialect dialect, Read read) {
   const std::size_t reported = duplicates ? duplicates->size() : 0;
   Budget reread(limits.max_bytes);
   for (std::string repaired;; text = repaired) {
-    Reader reader(text, limits, duplicates, merges);
+    Reader reader(text, limits, duplicates, dialect);
     auto result = read(reader);
     const auto start = reader.string_with_unknown_escape();
     if (!start || !reread.spend(*start + text.size() / 16)) return result;
@@ -456,17 +460,22 @@ Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
   SKIFF_CHECK(check_size(text, limits));
   Value document = read_if_json(text, limits);
   if (!document.is_null()) return document;
-  return read_yaml(text, limits, duplicate_fields, Merges::overwrite, read_first_document);
+  return read_yaml(text, limits, duplicate_fields, Dialect::v2, read_first_document);
 }
 
 Result<Value> parse_yaml_v3(std::string_view text, std::vector<std::string>* duplicate_fields) {
   SKIFF_CHECK(check_size(text, {}));
-  return read_yaml(text, {}, duplicate_fields, Merges::add_missing, read_first_document);
+  return read_yaml(text, {}, duplicate_fields, Dialect::v3, read_first_document);
+}
+
+Result<Value> parse_yaml_v3_as_text(std::string_view text,
+                                    std::vector<std::string>* duplicate_fields) {
+  return read_yaml(text, {}, duplicate_fields, Dialect::v3_text, read_first_document);
 }
 
 Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits limits) {
   SKIFF_CHECK(check_size(text, limits));
-  return read_yaml(as_split_by_kubectl(text), limits, nullptr, Merges::overwrite, read_documents);
+  return read_yaml(as_split_by_kubectl(text), limits, nullptr, Dialect::v2, read_documents);
 }
 
 }  // namespace skiff::api

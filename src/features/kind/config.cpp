@@ -30,6 +30,16 @@ Result<void> check_known_fields(const api::Value& given, const api::Value& known
   return {};
 }
 
+// kind reads labels and runtimeConfig as maps of strings. `texts` is `document` read that way.
+void take_string_maps(api::Value& document, const api::Value& texts) {
+  if (document.has("runtimeConfig")) document.set("runtimeConfig", texts["runtimeConfig"]);
+  api::Value* nodes = document.find("nodes");
+  for (std::size_t i = 0; nodes && i < nodes->items().size(); ++i) {
+    api::Value& node = nodes->mutable_items()[i];
+    if (node.has("labels")) node.set("labels", texts["nodes"][i]["labels"]);
+  }
+}
+
 }  // namespace
 
 std::optional<std::string> scalar_text(const api::Value& value) {
@@ -102,13 +112,15 @@ static void json_fields(api::JsonFields& f, Config& config) {
 
 Result<Config> parse_config(std::string_view text) {
   std::vector<std::string> repeated;
-  SKIFF_TRY(api::Value document, api::parse_yaml_v3(text, &repeated));
+  SKIFF_TRY(api::Value document, api::parse_yaml_v3(text, nullptr));
+  SKIFF_TRY(const api::Value texts, api::parse_yaml_v3_as_text(text, &repeated));
   if (!repeated.empty()) return bad_request(repeated.front());
   if (document["apiVersion"].as_string() != "kind.x-k8s.io/v1alpha4" ||
       document["kind"].as_string() != "Cluster") {
     return bad_request("expected apiVersion: kind.x-k8s.io/v1alpha4 and kind: Cluster");
   }
   for (const char* key : {"apiVersion", "kind"}) document.erase(key);
+  take_string_maps(document, texts);
   SKIFF_TRY(Config config, api::decode_record<Config>(document));
   SKIFF_CHECK(check_known_fields(document, api::encode_record(config), ""));
   if (config.nodes.empty()) config.nodes.emplace_back();

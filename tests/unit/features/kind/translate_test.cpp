@@ -143,6 +143,11 @@ TEST_CASE("each node gets the patches that kind would apply to it") {
   CHECK(cluster.warnings.size() == 1);
 }
 
+TEST_CASE("labels stay as they were written") {
+  CHECK(labels_of(translated("nodes: [{labels: {a: yes, b: 010, c: 1.10, n: off}}]")) ==
+        "node-1:a=yes node-1:b=010 node-1:c=1.10 node-1:n=off");
+}
+
 TEST_CASE("ports and mounts have kind's defaults") {
   const cmdutil::NodeSettings node = translated(R"(nodes:
 - extraPortMappings: [{containerPort: 80, hostPort: 8080}, {containerPort: 53, hostPort: -1, protocol: udp, listenAddress: 127.0.0.2}]
@@ -239,7 +244,7 @@ TEST_CASE("what is invalid or cannot be followed is refused by name") {
       {"name: A_b", "A_b"},
       {"nodes: [{role: master}]", "nodes[0].role"},
       {"nodes: [{role: worker}]", "control-plane"},
-      {"nodes: [{labels: {v: 1.10}}]", "quotes"},
+      {"nodes: [{labels: {v: [1]}}]", "must be a string"},
       {"nodes: [{labels: {v: a/b}}]", "the label v=a/b"},
       {"nodes: [{image: 'kindest/node:v1.29.0'}]", "kindest/node:v1.29.0"},
       {"nodes: [{image: 'mine:v1.36.0'}]", "mine:v1.36.0"},
