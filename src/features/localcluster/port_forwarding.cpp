@@ -189,14 +189,17 @@ void PortForwarder::relay_proxy_ports() {
 }
 
 Result<void> PortForwarder::open_mappings(int node) {
+  // A mapping to any port must not take the one that another cluster's file is likely to name.
+  constexpr std::uint16_t kFirstDynamicPort = 49152;
   for (const cmdutil::PortMapping& mapping : settings_.of_node(node).ports) {
     const ClusterPort port{mapping.port, mapping.udp};
     const PortTarget target{PortTarget::Kind::mapping,
                             fmt::format("{}:{}", settings_.name_of_node(node), port.number),
                             machine_address(node), port.number};
-    SKIFF_TRY(HostSockets sockets, mapping.host == 0
-                                       ? host_ports_.open(mapping.address, port, target.name)
-                                       : open_host_port(mapping.address, {mapping.host, port.udp}));
+    SKIFF_TRY(HostSockets sockets,
+              mapping.host == 0
+                  ? host_ports_.open(mapping.address, {kFirstDynamicPort, port.udp}, target.name)
+                  : open_host_port(mapping.address, {mapping.host, port.udp}));
     add_target(owners_[""].plan, port, target);
     forward(port, std::move(sockets), target);
     Listener& added = *std::prev(listeners_.upper_bound(port))->second;

@@ -231,10 +231,14 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
 Result<Value> LocalCluster::read_kubeconfig() const {
   SKIFF_TRY(Value config, client::read_kubeconfig_file(kubeconfig()));
   const Result<LocalClusterSettings> s = settings();
-  if (!s || s->conventions.kubeconfig_host.empty()) return config;
-  const std::string url = fmt::format("https://{}:{}", s->conventions.kubeconfig_host, s->port);
-  for (Value& entry : config.member("clusters").mutable_items())
-    api::edit<api::clientcmdv1::Cluster>(entry.member("cluster")).set_server(url);
+  for (Value& entry : config.member("clusters").mutable_items()) {
+    const auto cluster = api::edit<api::clientcmdv1::Cluster>(entry.member("cluster"));
+    if (s && !s->conventions.kubeconfig_host.empty())
+      cluster.set_server(fmt::format("https://{}:{}", s->conventions.kubeconfig_host, s->port));
+    // Scripts find the address with `grep server`, and the certificate has this one.
+    if (cluster.view().server().view().starts_with("https://127.0.0.1:"))
+      cluster.clear_tls_server_name();
+  }
   return config;
 }
 

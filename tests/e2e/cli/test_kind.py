@@ -160,6 +160,15 @@ def test_kubeconfigs_are_printed_and_exported(shop):
     assert "already exist" in shop.kind_refused("create cluster --name shop.1")
 
 
+def test_a_cluster_without_host_ports():
+    user = KindUser(12379)
+    config = HEAD + "nodes: [{extraPortMappings: [{containerPort: 8124}]}]"
+    user.kind("create cluster --config=-", input=config)
+    socket.create_server(("0.0.0.0", 8124)).close()  # the mapping has taken another port
+    assert user.kind("get kubeconfig").stdout.count("server") == 1, "scripts find the address with grep"
+    user.kind("delete cluster")
+
+
 def test_a_refusal_creates_nothing():
     user = KindUser(12378)
     mount = "extraMounts: [{hostPath: new, containerPath: /new}]"
