@@ -84,6 +84,7 @@ bool is_evaluated_last(const Plan& plan) {
 
 // Finishes an admitted Binding, Eviction or TokenRequest for the newest version of its object.
 Result<void> evaluate(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  if (!plan.replaces) return finish(core, write, context, plan);  // reports the missing object
   // Another object of that name has not been admitted, so the commit must fail for it.
   const auto current = core.store.get(plan.replaces->key);
   if (current && (*current)->created == plan.replaces->created) plan.replaces = *current;
