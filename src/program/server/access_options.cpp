@@ -6,6 +6,7 @@
 
 #include "skiff/api/editors/config.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
@@ -229,6 +230,8 @@ Result<void> AccessOptions::load_files() {
   if (!request_header_ca.empty()) {
     SKIFF_TRY(settings.authentication.request_header.ca_pem,
               annotate(read_ca_bundle(request_header_ca), "--requestheader-client-ca-file"));
+  } else if (!settings.authentication.request_header.username_headers.empty()) {
+    log::warn("server", "--requestheader-* have no effect without --requestheader-client-ca-file");
   }
   SKIFF_TRY(admission, read_admission());
   return {};

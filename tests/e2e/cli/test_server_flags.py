@@ -9,7 +9,8 @@ from nodes import Agent, Server
 # Every other flag that takes a value must refuse "?", so a new flag needs a check or an entry here.
 FREE_TEXT = """
     default-registry helm-job-image tls-san oidc-username-claim oidc-username-prefix oidc-groups-claim
-    oidc-groups-prefix
+    oidc-groups-prefix requestheader-allowed-names requestheader-username-headers requestheader-uid-headers
+    requestheader-group-headers requestheader-extra-headers-prefix
 """
 PATHS_THAT_MAY_NOT_EXIST_YET = """
     audit-log-path cni-bin-dir cni-conf-dir data-dir image-credential-provider-bin-dir ingress-log manifests
