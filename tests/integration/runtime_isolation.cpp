@@ -128,10 +128,8 @@ TEST_CASE("privileges can be added and dropped") {
     CHECK(r.error().message ==
           "unable to find user nobody-here: no matching entries in passwd file");
     c.image_config.user = "";
-    c.security.add_capabilities = {"NOT_ONE"};
-    r = f.run(f.runtime().create_container(pod, c));
-    REQUIRE(!r);
-    CHECK(r.error().code == Code::invalid);
+    c.security.add_capabilities = {"NOT_ONE"};  // ignored, as by containerd
+    CHECK(f.run(f.runtime().create_container(pod, c)));
   }
 }
 

@@ -223,13 +223,13 @@ def test_selectors_do_not_authorize_named_objects(api, as_node, owner):
 
 def test_pod_cidr_is_not_chosen_by_the_node(api, as_node):
     """The other nodes would route another node's pod traffic to it."""
-    claims = {"podCIDR": "10.42.0.0/24"}, {"podCIDRs": ["10.42.0.0/24"]}
+    claims = {"podCIDR": "10.42.200.0/24"}, {"podCIDRs": ["10.42.200.0/24"]}
     for spec in claims:
         as_node(403, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}, "spec": spec})
     as_node(201, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}})
     for spec in claims:
         as_node(403, "PATCH", "/api/v1/nodes/one", {"spec": spec})
-    api.expect(200, "PATCH", "/api/v1/nodes/one", {"spec": claims[0]})
+    assert api.wait("node", "one", lambda node: node["spec"]["podCIDR"])["spec"]["podCIDR"] != "10.42.200.0/24"
     as_node(200, "PATCH", "/api/v1/nodes/one", {"metadata": {"labels": {"a": "b"}}})
     api.delete("node", "one")
 

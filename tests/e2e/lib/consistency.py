@@ -130,7 +130,8 @@ class Checks:
             return named(f"{plural}.{group}", spec=spec)
 
         def established(crd):
-            return condition(crd, "Established")["status"]
+            found = condition(crd, "Established")
+            return found["reason"] != "Installing" and found["status"]
 
         for i in range(ROUNDS):
             rivals = [definition(f"g{i}.example.com", plural) for plural in "abc"]
