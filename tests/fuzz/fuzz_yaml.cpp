@@ -9,7 +9,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const auto v = parse_yaml(text, {}, &duplicates);
   if (!v) SKIFF_ASSERT(!v.error().message.empty(), "an error says what is wrong");
   const auto stream = parse_yaml_stream(text);
-  if (stream) SKIFF_ASSERT(v.has_value(), "a stream is read when its first document is");
+  // kubectl also splits at `---#`, which is no separator in YAML.
+  if (stream && text.find("---#") == std::string_view::npos)
+    SKIFF_ASSERT(v.has_value(), "a stream is read when its first document is");
   if (!v) return 0;
   SKIFF_ASSERT(v->depth() <= 1000, "depth is bounded");
   SKIFF_ASSERT(*parse_json(to_json(*v)) == *v, "YAML is JSON");
