@@ -98,8 +98,11 @@ void insert_managed_fields(Value& doc, const Value& list) {
 static Result<void> restore_namespace(Value& doc, std::string_view ns) {
   const std::string given = api::object_meta(doc).namespace_();
   if (given == ns) return {};
-  if (!given.empty() && !ns.empty())
-    return bad_request("admission changed the namespace of the object to " + given);
+  if (!given.empty() && !ns.empty()) {
+    Error error = bad_request("admission changed the namespace of the object to " + given);
+    error.reason = kNamespaceChanged;
+    return error;
+  }
   api::edit<metav1::PartialObjectMetadata>(doc).metadata().set_namespace(api::omit_empty(ns));
   return {};
 }

@@ -10,6 +10,10 @@
 
 namespace skiff::apiserver {
 
+// A mutation moved the object to another namespace. Upstream's registry refuses that with 400, so
+// it is no failure of the webhook or policy.
+inline constexpr ErrorReason kNamespaceChanged{"NamespaceChanged"};
+
 using api::admissionv1::AdmissionResponse;
 using api::admissionv1::AdmissionReview;
 using registry::ReinvocationState;

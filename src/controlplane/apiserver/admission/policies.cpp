@@ -108,7 +108,9 @@ Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change,
   const Result<void> accepted =
       versioned.accept_mutation(std::move(next), json_patch ? refuse : drop);
   if (accepted) return {};
-  Error error = registry::internal_error(accepted.error().message);
+  Error error = accepted.error().reason == kNamespaceChanged
+                    ? accepted.error()
+                    : registry::internal_error(accepted.error().message);
   error.reason = kInvalidMutation;
   return error;
 }

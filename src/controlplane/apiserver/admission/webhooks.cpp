@@ -340,7 +340,9 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
-      if (!patched) {
+      if (!patched && patched.error().reason == kNamespaceChanged) {
+        result = bad_request(patched.error().message);
+      } else if (!patched) {
         client_.failures().record(call.hook->client_config, patched.error());
         result = webhook_failure(*call.hook, patched.error().message);
       }
