@@ -148,6 +148,11 @@ Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
                                              client::WriteOptions options) {
   SKIFF_CO_TRY(Target target, co_await target_of("create", &ref));
   const auto seat = co_await acquire_seat("create", &target);
+  if (Admission* admission = registry_.admission();
+      admission && target.resource->is("authorization.k8s.io", "subjectaccessreviews")) {
+    SKIFF_CO_CHECK(co_await registry_.catch_up());
+    co_return api::Object::make(co_await admission->review_access(std::move(object)));
+  }
   co_return to_object(
       co_await registry_.create(std::move(target), std::move(object), context(std::move(options))));
 }

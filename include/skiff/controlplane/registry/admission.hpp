@@ -115,6 +115,10 @@ class Admission {
   virtual Task<Result<void>> authorize(const User* user, std::string_view verb,
                                        const Target* target, const ListOptions* options) = 0;
 
+  // Answers the SubjectAccessReview of an in-process client: returns it with its status. The
+  // default answer is empty, which allows nothing.
+  virtual Task<Value> review_access(Value /*review*/) { co_return Value::object(); }
+
   // Waits for the turn of an in-process call in API Priority and Fairness. A batch is one call for
   // several `objects`. The result, which may be null, holds the seats until it is destroyed.
   virtual Task<std::shared_ptr<void>> acquire_seat(const User* user, std::string_view verb,

@@ -5,6 +5,7 @@
 #include "admission/node_certificates.hpp"
 #include "admission/pod_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
+#include "handlers/reviews.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/meta.hpp"
@@ -315,6 +316,10 @@ Task<Result<void>> ServerAdmission::authorize(const User* user, std::string_view
   const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
   if (result.allowed()) co_return Result<void>();
   co_return forbidden_error(*user, a);
+}
+
+Task<Value> ServerAdmission::review_access(Value review) {
+  return answer_access_review(&authorizer_, nullptr, std::move(review));
 }
 
 std::vector<std::string> ServerAdmission::failing_webhooks() {

@@ -18,6 +18,7 @@ class ServerAdmission final : public registry::Admission {
   Task<Result<void>> authorize(const User* user, std::string_view verb,
                                const registry::Target* target,
                                const registry::ListOptions* options) override;
+  Task<api::Value> review_access(api::Value review) override;
   Task<std::shared_ptr<void>> acquire_seat(const User* user, std::string_view verb,
                                            const registry::Target* target,
                                            std::size_t objects) override;

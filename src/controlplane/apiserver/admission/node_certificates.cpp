@@ -61,8 +61,8 @@ Task<Result<void>> admit_node_certificate(registry::Registry* registry, const st
     if (!creates || requesting_node.empty()) co_return Result<void>();  // needs manual approval
     co_return bindings.check_serving_names(name, parsed.dns_names, parsed.ip_addresses);
   }
-  // Requests that are approved automatically bind the name when they are created, so that the
-  // machine learns of a refusal. All others bind it when they are approved.
+  // A join or a renewal binds the name when it is created, so that the machine learns of a refusal.
+  // All other requests bind it when they are approved, by a person or by the controller.
   const bool is_bootstrapping = std::ranges::count(requester.groups, "system:bootstrappers") > 0;
   const bool automatic = for_nodes && (is_bootstrapping || requesting_node == name);
   const bool approved = !api::find_condition(csr.status().json(), "Approved").is_null();

@@ -187,22 +187,21 @@ Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   co_return doc;
 }
 
-Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value doc) {
-  const Context& c = *context;
-  const std::string_view kind = c.resource->kind;
+Task<Value> answer_access_review(Authorizer* authorizer, UserPtr self, Value doc) {
   // The local and self reviews have the same fields or fewer.
   const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
-  SKIFF_CO_CHECK(validate_access_review(c, doc));
   std::vector<std::string> errors;
   const Attributes a = attributes_of(spec, errors);
-  User user = *c.user;
-  if (kind != "SelfSubjectAccessReview") {
+  User user;
+  if (self) {
+    user = *self;
+  } else {
     user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
     for (const api::Member& m : spec.extra().members()) {
       user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
     }
   }
-  const Authorization result = co_await authorizer_.authorize_and_explain(&user, &a);
+  const Authorization result = co_await authorizer->authorize_and_explain(&user, &a);
   if (!result.error.empty()) errors.insert(errors.begin(), result.error);
   const auto review = api::edit<authorizationv1::SubjectAccessReview>(doc);
   review.clear_status();
@@ -265,7 +264,9 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   } else if (kind == "SelfSubjectRulesReview") {
     with_status = rules_review(c, std::move(doc));
   } else {
-    with_status = co_await access_review(context, std::move(doc));
+    SKIFF_CO_CHECK(validate_access_review(c, doc));
+    const UserPtr self = kind == "SelfSubjectAccessReview" ? c.user : nullptr;
+    with_status = co_await answer_access_review(&authorizer_, self, std::move(doc));
   }
   if (!with_status) co_return with_status.error();
   api::add_null_fields(*with_status);

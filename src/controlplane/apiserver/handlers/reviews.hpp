@@ -7,6 +7,10 @@
 
 namespace skiff::apiserver {
 
+// Returns a valid access review of any kind with its status. It is about `self` if that is not
+// null, and otherwise about the user in its spec.
+Task<api::Value> answer_access_review(Authorizer* authorizer, UserPtr self, api::Value doc);
+
 // `access` may be null.
 class ReviewHandler {
  public:
@@ -22,7 +26,6 @@ class ReviewHandler {
 
  private:
   Task<Result<api::Value>> token_review(api::Value doc);
-  Task<Result<api::Value>> access_review(const Context* c, api::Value doc);
   Result<api::Value> rules_review(const Context& c, api::Value doc);
 
   Env env_;

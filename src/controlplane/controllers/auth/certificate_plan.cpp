@@ -11,7 +11,6 @@ constexpr std::string_view kKubeletClientSigner = "kubernetes.io/kube-apiserver-
 constexpr std::string_view kKubeletServingSigner = "kubernetes.io/kubelet-serving";
 constexpr std::string_view kNodePrefix = "system:node:";
 constexpr const char* kNodesGroup = "system:nodes";
-constexpr const char* kBootstrappersGroup = "system:bootstrappers";
 constexpr Duration kLifetime = std::chrono::hours(24 * 365);
 
 bool is_denied_or_failed(Csr request) {
@@ -63,25 +62,23 @@ bool awaits_signature(Csr request) {
          request.status().certificate().empty();
 }
 
-std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
-                                            const std::function<bool(const std::string&)>& taken) {
-  if (!leaf_options_for(request, parsed)) return std::nullopt;
-  const auto& signer = request.spec().signer_name();
+std::vector<std::string> approving_subresources(Csr request, const pki::SigningRequest& parsed) {
+  if (request.spec().signer_name() != kKubeletClientSigner || !leaf_options_for(request, parsed))
+    return {};
+  if (request.spec().username() != parsed.subject.common_name) return {"nodeclient"};
+  return {"selfnodeclient", "nodeclient"};
+}
+
+bool is_own_serving_request(Csr request, const pki::SigningRequest& parsed,
+                            const std::function<bool(const std::string&)>& taken) {
+  const auto spec = request.spec();
   const std::string& name = parsed.subject.common_name;
-  const bool from_same_node =
-      request.spec().groups().contains(kNodesGroup) && request.spec().username() == name;
-  if (signer == kKubeletClientSigner) {
-    if (from_same_node) return "Auto-approved renewal of a node client certificate";
-    if (!request.spec().groups().contains(kBootstrappersGroup)) return std::nullopt;
-    return "Auto-approved node client certificate requested with a bootstrap token";
-  }
-  if (signer != kKubeletServingSigner || !from_same_node) return std::nullopt;
+  if (spec.signer_name() != kKubeletServingSigner || !leaf_options_for(request, parsed))
+    return false;
+  if (!spec.groups().contains(kNodesGroup) || spec.username() != name) return false;
   const std::string own = name.substr(kNodePrefix.size());
-  const bool has_foreign_names =
-      std::ranges::any_of(parsed.dns_names, [&](const std::string& n) { return n != own; }) ||
-      std::ranges::any_of(parsed.ip_addresses, taken);
-  if (has_foreign_names) return std::nullopt;
-  return "Auto-approved serving certificate for the node's own name and addresses";
+  return std::ranges::all_of(parsed.dns_names, [&](const std::string& n) { return n == own; }) &&
+         std::ranges::none_of(parsed.ip_addresses, taken);
 }
 
 Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest& parsed) {

@@ -5,8 +5,8 @@
 #pragma once
 
 #include <functional>
-#include <optional>
 #include <string>
+#include <vector>
 
 #include "objects.hpp"
 #include "skiff/api/editors/certificates.hpp"
@@ -21,14 +21,14 @@ bool is_pending(Csr request);
 // Approved, and neither denied, failed nor signed.
 bool awaits_signature(Csr request);
 
-// Returns the message with which to approve the request automatically, or nullopt if it needs
-// manual approval.
-//
-// A bootstrap token holder may request a node client certificate. A node may renew its own, and
-// request a serving certificate for its own name and addresses. `taken` reports whether an address
-// belongs to another node or a Service.
-std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
-                                            const std::function<bool(const std::string&)>& taken);
+// For a node client certificate: the subresources of certificatesigningrequests, any of which the
+// requester must be allowed to create to have it approved. Empty for other requests.
+std::vector<std::string> approving_subresources(Csr request, const pki::SigningRequest& parsed);
+
+// Whether a node requests a serving certificate for its own name and addresses. `taken` reports
+// whether an address belongs to another node or a Service.
+bool is_own_serving_request(Csr request, const pki::SigningRequest& parsed,
+                            const std::function<bool(const std::string&)>& taken);
 
 // Returns the certificate options under the request's signer. Fails with not_found for an unknown
 // signer, and permanently with invalid if the request violates the signer's rules.

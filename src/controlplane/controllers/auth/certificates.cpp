@@ -1,7 +1,8 @@
-// The CertificateSigningRequest (CSR) approver and signer: approves node bootstrap and renewal
-// requests, and signs approved requests with the cluster CA.
+// The CertificateSigningRequest (CSR) approver and signer: approves the requests of nodes and of
+// those who may add nodes, and signs approved requests with the cluster CA.
 #include "auth/certificate_plan.hpp"
 #include "controller.hpp"
+#include "skiff/api/editors/authorization.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
@@ -13,54 +14,69 @@ Result<pki::SigningRequest> parse_request(Csr request) {
   return pki::SigningRequest::from_pem(pem);
 }
 
-// Base for controllers that process CSRs in one state and update one subresource.
-class CsrController : public LoopController {
+class CsrApprover final : public LoopController {
  public:
-  CsrController(Context context, const char* name, const char* subresource)
-      : LoopController(context, name), subresource_(subresource) {
-    reconciles<Csr>(when::matches([this](Csr request) { return needs_update(request); }));
+  explicit CsrApprover(Context context) : LoopController(context, "csrapproving") {
+    reconciles<Csr>(when::matches([](Csr request) { return is_pending(request); }));
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const auto request = requests_.get(key);
-    if (!request || !needs_update(*request)) co_return outcome;
-    Document next(*request);
-    if (!update_status(*request, next.edit().status())) co_return outcome;
-    SKIFF_CO_CHECK(co_await requests_.update(std::move(next), &outcome, subresource_));
+    const Ptr<Csr> request = requests_.get(key);
+    if (!request || !is_pending(*request)) co_return outcome;
+    const auto parsed = parse_request(*request);
+    if (!parsed) co_return outcome;
+    const auto taken = [&](const std::string& address) {
+      return belongs_to_others(address, parsed->subject.common_name);
+    };
+    if (is_own_serving_request(*request, *parsed, taken)) {
+      co_return co_await approve(request,
+                                 "serving certificate for the node's own name and addresses");
+    }
+    for (const std::string& subresource : approving_subresources(*request, *parsed)) {
+      SKIFF_CO_TRY(const bool allowed, co_await may_create(request, subresource));
+      if (allowed) {
+        co_return co_await approve(request,
+                                   "node client certificate by the permission " + subresource);
+      }
+      // The permission may still be granted. The interval doubles.
+      const Duration age = std::chrono::abs(now() - created_at(*request));
+      outcome.requeue_after = std::clamp<Duration>(age, 200ms, 1000s);
+    }
     co_return outcome;
   }
 
- protected:
-  using StatusEditor = Editor<api::certificatesv1::CertificateSigningRequestStatus>;
-  virtual bool needs_update(Csr request) const = 0;
-  // Returns true if it has changed `status`.
-  virtual bool update_status(Csr request, StatusEditor status) = 0;
-
  private:
-  const char* subresource_;
-  CachedResource<Csr> requests_ = resource<Csr>();
-};
-
-class CsrApprover final : public CsrController {
- public:
-  explicit CsrApprover(Context context) : CsrController(context, "csrapproving", "approval") {}
-
- protected:
-  bool needs_update(Csr request) const override { return is_pending(request); }
-
-  bool update_status(Csr request, StatusEditor status) override {
-    const auto parsed = parse_request(request);
-    if (!parsed) return false;
-    const auto message = approval_message(request, *parsed, [&](const std::string& address) {
-      return belongs_to_others(address, parsed->subject.common_name);
-    });
-    if (!message) return false;
-    set_condition(status, {"Approved", "True", "AutoApproved", *message}, now());
-    return true;
+  Task<Result<bool>> may_create(Ptr<Csr> request, std::string subresource) {
+    using api::authorizationv1::SubjectAccessReview;
+    const auto requester = request->spec();
+    Document<SubjectAccessReview> review;
+    review.edit()
+        .spec()
+        .set_user(requester.username())
+        .set_uid(requester.uid())
+        .set_groups(requester.groups())
+        .set_extra(requester.extra())
+        .resource_attributes()
+        .set_verb("create")
+        .set_group("certificates.k8s.io")
+        .set_version("*")
+        .set_resource("certificatesigningrequests")
+        .set_subresource(subresource);
+    const client::Resource<SubjectAccessReview> reviews(*context_.client);
+    SKIFF_CO_TRY(const auto response, co_await reviews.create(std::move(review)));
+    co_return response->status().allowed();
   }
 
- private:
+  Task<Result<Outcome>> approve(Ptr<Csr> request, std::string what) {
+    Outcome outcome;
+    Document next(*request);
+    const std::string message = "Auto-approved " + what;
+    set_condition(next.edit().status(), {"Approved", "True", "AutoApproved", message}, now());
+    SKIFF_CO_CHECK(co_await requests_.update(std::move(next), &outcome, "approval"));
+    co_return outcome;
+  }
+
   bool belongs_to_others(const std::string& address, const std::string& node_user) const {
     for (const auto node : nodes_.all()) {
       if (node_user == "system:node:" + node->name()) continue;
@@ -73,28 +89,35 @@ class CsrApprover final : public CsrController {
     });
   }
 
+  CachedResource<Csr> requests_ = resource<Csr>();
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Service> services_ = resource<corev1::Service>();
 };
 
-class CsrSigner final : public CsrController {
+class CsrSigner final : public LoopController {
  public:
   CsrSigner(Context context, pki::CertificateAuthority authority)
-      : CsrController(context, "csrsigning", "status"), authority_(std::move(authority)) {}
+      : LoopController(context, "csrsigning"), authority_(std::move(authority)) {
+    reconciles<Csr>(when::matches([](Csr request) { return awaits_signature(request); }));
+  }
 
- protected:
-  bool needs_update(Csr request) const override { return awaits_signature(request); }
-
-  bool update_status(Csr request, StatusEditor status) override {
-    const auto signed_pem = sign(request);
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const Ptr<Csr> request = requests_.get(key);
+    if (!request || !awaits_signature(*request)) co_return outcome;
+    Document next(*request);
+    const auto signed_pem = sign(*request);
     if (signed_pem) {
-      status.set_certificate(base64_encode(*signed_pem));
-      return true;
+      next.edit().status().set_certificate(base64_encode(*signed_pem));
+    } else if (signed_pem.error().code == Code::not_found) {
+      co_return outcome;  // another signer's
+    } else {
+      set_condition(next.edit().status(),
+                    {"Failed", "True", "SignerValidationFailure", signed_pem.error().message},
+                    now());
     }
-    if (signed_pem.error().code == Code::not_found) return false;  // another signer's
-    set_condition(status, {"Failed", "True", "SignerValidationFailure", signed_pem.error().message},
-                  now());
-    return true;
+    SKIFF_CO_CHECK(co_await requests_.update(std::move(next), &outcome, "status"));
+    co_return outcome;
   }
 
  private:
@@ -106,6 +129,7 @@ class CsrSigner final : public CsrController {
   }
 
   pki::CertificateAuthority authority_;
+  CachedResource<Csr> requests_ = resource<Csr>();
 };
 
 }  // namespace

@@ -54,6 +54,10 @@ constexpr Binding kBindings[] = {
     {"system:cluster-trust-bundle-discovery", "Group", "system:serviceaccounts", "", "", {37}},
     {"system:node", "", ""},  // no subjects: the Node authorizer reads this role
     {"system:node-bootstrapper", "Group", "system:bootstrappers"},
+    {"system:certificates.k8s.io:certificatesigningrequests:nodeclient", "Group",
+     "system:bootstrappers"},
+    {"system:certificates.k8s.io:certificatesigningrequests:selfnodeclient", "Group",
+     "system:nodes"},
     {"system:node-proxier", "User", "system:kube-proxy"},
     {"system:kube-scheduler", "User", "system:kube-scheduler"},
     {"system:volume-scheduler", "User", "system:kube-scheduler"},

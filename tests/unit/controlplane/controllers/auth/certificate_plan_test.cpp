@@ -20,7 +20,7 @@ struct Row {
   const char* usages;
   const char* names;  // DNS names and addresses
   bool may_sign;      // the signer accepts it
-  bool approved;      // automatically
+  bool approved;      // automatically, if the authorizer agrees
 };
 
 Value list_of(const std::string& text) {
@@ -63,8 +63,8 @@ TEST_CASE("which CSRs are approved automatically") {
   const Row rows[] = {
       {kClient, kToken, "system:node:w", kNodeUsages, "", true, true},
       {kClient, kNode, "system:node:w", kNodeUsages, "", true, true},
-      {kClient, kNode, "system:node:other", kNodeUsages, "", true, false},
-      {kClient, "system:node:w,developers", "system:node:w", kNodeUsages, "", true, false},
+      {kClient, kNode, "system:node:other", kNodeUsages, "", true, true},
+      {kClient, "system:node:w,developers", "system:node:w", kNodeUsages, "", true, true},
       {kClient, kToken, "system:admin", kNodeUsages, "", false, false},
       {kClient, kToken, "system:node:", kNodeUsages, "", false, false},
       {kClient, kToken, "system:node:w", kServeUsages, "", false, false},
@@ -84,7 +84,11 @@ TEST_CASE("which CSRs are approved automatically") {
     const pki::SigningRequest desired = content_of(row);
     const auto taken = [](const std::string& ip) { return ip == "10.43.0.1"; };
     CHECK(leaf_options_for(*request, desired).has_value() == row.may_sign);
-    CHECK(approval_message(*request, desired, taken).has_value() == row.approved);
+    const std::vector<std::string> permissions = approving_subresources(*request, desired);
+    CHECK((!permissions.empty() || is_own_serving_request(*request, desired, taken)) ==
+          row.approved);
+    const bool for_itself = request->spec().username() == desired.subject.common_name;
+    if (!permissions.empty()) CHECK((permissions.front() == "selfnodeclient") == for_itself);
   }
 }
 
