@@ -40,6 +40,7 @@ struct ApiServer::State {
   Options options;
 
   Authenticator authenticator{env, registry, tokens, options.static_tokens};
+  LegacyTokenTracker legacy_tokens{*env.clock, registry};
   Authorizer authorizer{registry.store(), configured_authorizers(options), options.node_read_rules};
   FlowControl flow_control{env, registry, flow_options(options)};
   ServerAdmission admission{env, registry, authorizer, flow_control, options};
@@ -56,7 +57,7 @@ struct ApiServer::State {
   Handlers handlers{
       .resources = {env, registry, history_access},
       .watch = {env, registry, history_access, options.watch_timeout, options.bookmark_interval},
-      .reviews = {env, registry, authenticator, authorizer, options.access},
+      .reviews = {env, registry, authenticator, legacy_tokens, authorizer, options.access},
       .metrics_api = {env, registry.store(), usage},
       .pod_log = {env, registry, kubelets},
       .connect = {env, registry, kubelets},
@@ -69,7 +70,8 @@ struct ApiServer::State {
   Router router{env, registry, flow_control, request_metrics, handlers};
 
   AuthenticationFilter authentication{env, authenticator, options.access};
-  FilterChain filters{env, registry, authentication, authorizer, options.access, router};
+  FilterChain filters{env,        registry,       authentication, legacy_tokens,
+                      authorizer, options.access, router};
 };
 
 ApiServer::ApiServer(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -93,6 +95,7 @@ std::string ApiServer::tenant(const http::Request& header) {
 void ApiServer::start(TaskGroup& group) {
   group.spawn("request pacing", state_->flow_control.pace());
   group.spawn("watches without a leader", state_->handlers.watch.end_watches_without_leader());
+  group.spawn("legacy token tracking", sync_legacy_token_tracking(state_->env, &state_->registry));
   if (state_->options.front_proxy_ca_pem.empty()) return;
   FrontProxyTrust trust{state_->options.client_ca_pem, state_->options.front_proxy_ca_pem};
   group.spawn("front proxy CA",

@@ -20,17 +20,35 @@ constexpr std::string_view kBootstrappers = "system:bootstrappers";
 
 Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
 
-// Deleting the Secret or replacing its token revokes a legacy token. So does the label that
-// upstream's cleaner sets on unused ones.
-bool holds_legacy_token(registry::Registry& registry, const std::string& ns,
-                        const std::string& name, std::string_view token) {
-  const auto item = registry.get({api::find_resource("", "v1", "secrets"), ns, name, ""});
-  if (!item) return false;
+// Returns the Secret that a token names, if it holds that token.
+registry::ObjectPtr secret_holding(registry::Registry& registry,
+                                   const ServiceAccountTokens::Verified& v,
+                                   std::string_view token) {
+  const auto item = registry.get({api::find_resource("", "v1", "secrets"), v.ns, v.bound_name, ""});
+  if (!item) return nullptr;
   const registry::ObjectPtr object = registry::object_of(*item);
-  const api::corev1::Secret secret(object->root());
-  const auto held = base64_decode(secret.data()["token"]);
-  return held && pki::constant_time_equal(*held, token) && !secret.deleting() &&
-         secret.labels()["kubernetes.io/legacy-token-invalid-since"].empty();
+  const auto held = base64_decode(api::corev1::Secret(object->root()).data()["token"]);
+  return held && pki::constant_time_equal(*held, token) ? object : nullptr;
+}
+
+// Deleting the Secret or replacing its token revokes a token of upstream's controller. skiff's
+// controller fills such Secrets with bound tokens, which are tracked and invalidated alike.
+Result<void> check_token_secret(registry::Registry& registry,
+                                const ServiceAccountTokens::Verified& v, std::string_view token,
+                                LegacyTokenUse& legacy) {
+  registry::ObjectPtr secret = secret_holding(registry, v, token);
+  if (v.bound_kind == kLegacySecret) {
+    if (!secret || secret->deleting()) return unauthorized();
+  } else if (!secret ||
+             api::corev1::Secret(secret->root()).type() != "kubernetes.io/service-account-token") {
+    return {};
+  }
+  const auto account =
+      registry.get({api::find_resource("", "v1", "serviceaccounts"), v.ns, v.name, ""});
+  if (!account) return unauthorized();
+  legacy = {std::move(secret), registry::object_of(*account)};
+  if (legacy.is_invalidated()) return unauthorized();
+  return {};
 }
 
 bool is_bearer(std::string_view header) { return iequals(header.substr(0, 7), "bearer "); }
@@ -118,7 +136,8 @@ Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& c
 // A token is valid only while its ServiceAccount and bound object exist, and were not due to be
 // deleted over a minute ago.
 Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v,
-                                                std::string_view token) const {
+                                                std::string_view token,
+                                                LegacyTokenUse& legacy) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
     const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
@@ -141,8 +160,8 @@ Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Veri
   if (v.bound_kind == "Secret" && uid_of("secrets", v.ns, v.bound_name) != v.bound_uid) {
     return unauthorized();
   }
-  if (v.bound_kind == kLegacySecret && !holds_legacy_token(registry_, v.ns, v.bound_name, token)) {
-    return unauthorized();
+  if (v.bound_kind == "Secret" || v.bound_kind == kLegacySecret) {
+    return check_token_secret(registry_, v, token, legacy);
   }
   if (v.bound_kind == "Node" && uid_of("nodes", "", v.bound_name) != v.bound_uid) {
     return unauthorized();
@@ -183,7 +202,7 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
       {.name = "system:bootstrap:" + id, .groups = {groups.begin(), groups.end()}});
 }
 
-Result<UserPtr> Authenticator::from_token(std::string_view token) {
+Result<UserPtr> Authenticator::from_token(std::string_view token, LegacyTokenUse& legacy) {
   for (const auto& [secret, user] : static_tokens_) {
     if (pki::constant_time_equal(secret, token)) return user;
   }
@@ -192,12 +211,12 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
   std::string key(token);
   const auto known = token_cache_.find(key);
   if (known != token_cache_.end() && known->second.expires > env_.clock->now()) {
-    SKIFF_CHECK(check_objects_exist(known->second.verified, token));
+    SKIFF_CHECK(check_objects_exist(known->second.verified, token, legacy));
     return known->second.user;
   }
   auto verified = tokens_->verify(token, {});
   if (!verified) return unauthorized();
-  SKIFF_CHECK(check_objects_exist(*verified, token));
+  SKIFF_CHECK(check_objects_exist(*verified, token, legacy));
   auto user = std::make_shared<const User>(verified->user);
   if (token_cache_.size() >= kMaxCached) token_cache_.clear();
   token_cache_.insert_or_assign(
@@ -206,9 +225,10 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
 }
 
 Result<UserPtr> Authenticator::check_token(std::string_view token,
-                                           std::vector<std::string>& audiences) {
+                                           std::vector<std::string>& audiences,
+                                           LegacyTokenUse& legacy) {
   const std::vector<std::string> wanted = std::exchange(audiences, {});
-  if (!tokens_) return wanted.empty() ? from_token(token) : Result<UserPtr>(unauthorized());
+  if (!tokens_) return wanted.empty() ? from_token(token, legacy) : Result<UserPtr>(unauthorized());
   for (const auto& own : tokens_->audiences()) {
     if (wanted.empty() || std::ranges::count(wanted, own) > 0) audiences.push_back(own);
   }
@@ -216,9 +236,9 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
   if (!verified) {
     // Only a token that names no audiences is valid for all of the server's.
     if (audiences.empty() || tokens_->verify(token, {})) return verified.error();
-    return from_token(token);
+    return from_token(token, legacy);
   }
-  SKIFF_CHECK(check_objects_exist(*verified, token));
+  SKIFF_CHECK(check_objects_exist(*verified, token, legacy));
   audiences = verified->audiences;
   return UserPtr(std::make_shared<const User>(std::move(verified->user)));
 }
@@ -227,7 +247,7 @@ bool Authenticator::may_be_valid_elsewhere(std::string_view token) {
   return registry_.store().may_lag() && tokens_ && tokens_->verify(token, {}).has_value();
 }
 
-Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
+Result<UserPtr> Authenticator::authenticate(const http::Request& request, LegacyTokenUse& legacy) {
   const http::ConnectionInfo* connection = request.connection.get();
   Result<UserPtr> user = UserPtr();
   if (connection && connection->client_certificate) {
@@ -245,7 +265,7 @@ Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
   }
   // A token replaces a certificate that names nobody. Other schemes than Bearer are ignored.
   const std::string_view header = request.headers.get("Authorization");
-  return is_bearer(header) ? from_token(trim(header.substr(7), " ")) : user;
+  return is_bearer(header) ? from_token(trim(header.substr(7), " "), legacy) : user;
 }
 
 }  // namespace skiff::apiserver

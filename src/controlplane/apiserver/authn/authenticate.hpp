@@ -6,6 +6,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "authn/legacy_tokens.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 
 namespace skiff::apiserver {
@@ -23,12 +24,14 @@ class Authenticator {
   Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
                 std::vector<StaticToken> static_tokens);
 
-  // Returns null if there are no credentials. Fails with unauthorized if they are invalid.
-  Result<UserPtr> authenticate(const http::Request& request);
+  // Returns null if there are no credentials. Fails with unauthorized if they are invalid. Sets
+  // `legacy` for the token of a Secret, even if that is invalidated.
+  Result<UserPtr> authenticate(const http::Request& request, LegacyTokenUse& legacy);
 
   // Authenticates a token for a TokenReview. Reduces `audiences` (empty: the server's own) to those
   // that the token has, or on failure to the server's own.
-  Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences);
+  Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences,
+                              LegacyTokenUse& legacy);
 
   // Whether a token that was just rejected was signed by this cluster, and may be valid for a
   // ServiceAccount or pod that this server has not seen yet.
@@ -55,10 +58,10 @@ class Authenticator {
   };
   static Result<CertificateUser> parse_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
-  Result<UserPtr> from_token(std::string_view token);
+  Result<UserPtr> from_token(std::string_view token, LegacyTokenUse& legacy);
   Result<UserPtr> from_bootstrap_token(std::string_view token) const;
-  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v,
-                                   std::string_view token) const;
+  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v, std::string_view token,
+                                   LegacyTokenUse& legacy) const;
 
   Env env_;
   registry::Registry& registry_;

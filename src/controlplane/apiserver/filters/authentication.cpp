@@ -29,11 +29,12 @@ void take_token_from_protocols(http::Headers& headers) {
   if (*token && !headers.has("Authorization")) headers.add("Authorization", "Bearer " + **token);
 }
 
-Result<UserPtr> AuthenticationFilter::local_user(const http::Request& request) {
+Result<UserPtr> AuthenticationFilter::local_user(const http::Request& request,
+                                                 LegacyTokenUse& legacy) {
   if (access_ && access_->state().request_header) {
     if (UserPtr user = access_->state().request_header->authenticate(request)) return user;
   }
-  return authenticator_.authenticate(request);
+  return authenticator_.authenticate(request, legacy);
 }
 
 bool AuthenticationFilter::admits_anonymous(std::string_view path) const {
@@ -41,7 +42,8 @@ bool AuthenticationFilter::admits_anonymous(std::string_view path) const {
 }
 
 Result<void> AuthenticationFilter::authenticate(Context& c) {
-  SKIFF_TRY(UserPtr user, local_user(c.request));
+  c.legacy_token = {};
+  SKIFF_TRY(UserPtr user, local_user(c.request, c.legacy_token));
   if (!user) {
     if (!is_public_path(c.info.path) && !admits_anonymous(c.request.path))
       return Error{Code::unauthorized, "Unauthorized"};
@@ -65,7 +67,8 @@ Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
 
 http::Authentication AuthenticationFilter::check_header(const http::Request& header) {
   using enum http::Authentication;
-  if (const auto user = local_user(header); user && *user) return succeeded;
+  LegacyTokenUse unused;
+  if (const auto user = local_user(header, unused); user && *user) return succeeded;
   const std::string token = http::bearer_token(header);
   if (token.empty()) return failed;
   if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
@@ -76,7 +79,8 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
 }
 
 std::string AuthenticationFilter::tenant_of(const http::Request& header) {
-  const Result<UserPtr> local = local_user(header);
+  LegacyTokenUse unused;
+  const Result<UserPtr> local = local_user(header, unused);
   UserPtr user = local ? *local : nullptr;
   if (!user && access_) {
     const auto* known =

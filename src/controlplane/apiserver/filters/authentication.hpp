@@ -15,7 +15,8 @@ class AuthenticationFilter {
   AuthenticationFilter(Env env, Authenticator& authenticator, Access* access)
       : env_(env), authenticator_(authenticator), access_(access) {}
 
-  // Sets c.real_user from the cluster's own credentials, or fails with unauthorized.
+  // Sets c.real_user and c.legacy_token from the cluster's own credentials, or fails with
+  // unauthorized.
   Result<void> authenticate(Context& c);
   // Also consults the JWT issuers and the token webhook. Requires `access`.
   Task<Result<void>> authenticate_remote(Context* c);
@@ -29,7 +30,7 @@ class AuthenticationFilter {
   bool admits_anonymous(std::string_view path) const;
 
  private:
-  Result<UserPtr> local_user(const http::Request& request);
+  Result<UserPtr> local_user(const http::Request& request, LegacyTokenUse& legacy);
 
   Env env_;
   Authenticator& authenticator_;

@@ -162,8 +162,20 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
   co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
 }
 
+Task<void> FilterChain::dispatch_tracked(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                         Result<void> allowed) {
+  LegacyTokenUse use = std::exchange(context->legacy_token, {});
+  LegacyTokenTracker::report(use, context->warnings,
+                             context->audit ? &context->audit->annotations() : nullptr);
+  if (!context->stale) co_await legacy_tokens_.record(use.secret);
+  use = {};  // a watch may last for days
+  co_await dispatch(std::move(context), exchange, std::move(allowed));
+}
+
 Task<void> FilterChain::dispatch(std::unique_ptr<Context> context, http::Exchange* exchange,
                                  Result<void> allowed) {
+  if (context->legacy_token.secret)
+    return dispatch_tracked(std::move(context), exchange, std::move(allowed));
   if (!allowed) return reject(std::move(context), exchange, allowed.error());
   if (context->real_user != Authenticator::anonymous()) exchange->mark_authenticated();
   context->exchange = exchange;

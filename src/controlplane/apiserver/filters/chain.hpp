@@ -20,10 +20,12 @@ class Router;
 class FilterChain {
  public:
   FilterChain(Env env, registry::Registry& registry, AuthenticationFilter& authentication,
-              Authorizer& authorizer, Access* access, Router& router)
+              LegacyTokenTracker& legacy_tokens, Authorizer& authorizer, Access* access,
+              Router& router)
       : env_(env),
         registry_(registry),
         authentication_(authentication),
+        legacy_tokens_(legacy_tokens),
         authorizer_(authorizer),
         access_(access),
         router_(router) {}
@@ -44,12 +46,15 @@ class FilterChain {
                         Result<void> allowed);
   Task<void> dispatch_audited(std::unique_ptr<Context> context, http::Exchange* exchange,
                               Result<void> allowed, std::unique_ptr<AuditEntry> entry);
+  Task<void> dispatch_tracked(std::unique_ptr<Context> context, http::Exchange* exchange,
+                              Result<void> allowed);
   Task<void> dispatch(std::unique_ptr<Context> context, http::Exchange* exchange,
                       Result<void> allowed);
 
   Env env_;
   registry::Registry& registry_;
   AuthenticationFilter& authentication_;
+  LegacyTokenTracker& legacy_tokens_;
   Authorizer& authorizer_;
   Access* access_;
   Router& router_;

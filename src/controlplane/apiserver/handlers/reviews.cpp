@@ -159,12 +159,17 @@ void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status,
 
 }  // namespace
 
-Task<Result<Value>> ReviewHandler::token_review(Value doc) {
+Task<Result<Value>> ReviewHandler::token_review(Context* c, Value doc) {
   const auto spec = authenticationv1::TokenReview(doc).spec();
   const auto& token = spec.token();
   if (token.empty()) co_return bad_request("token is required for TokenReview in authentication");
   std::vector<std::string> audiences = api::to_vector(spec.audiences());
-  auto user = authenticator_.check_token(token, audiences);
+  LegacyTokenUse legacy;
+  auto user = authenticator_.check_token(token, audiences, legacy);
+  if (legacy.secret) {
+    LegacyTokenTracker::report(legacy, c->warnings, c->audit ? &c->audit->annotations() : nullptr);
+    if (!c->stale) co_await legacy_tokens_.record(legacy.secret);
+  }
   if (!user && access_ && access_->state().uses_remote_auth()) {
     TokenAudiences requested{api::to_vector(spec.audiences()), authenticator_.audiences()};
     if (requested.wanted.empty()) requested.wanted = requested.own;
@@ -251,7 +256,7 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {
-    with_status = co_await token_review(std::move(doc));
+    with_status = co_await token_review(context, std::move(doc));
     if (c.audit && with_status &&
         authenticationv1::TokenReview(*with_status).status().authenticated())
       c.audit->token_accepted();

@@ -15,22 +15,24 @@ Task<api::Value> answer_access_review(Authorizer* authorizer, UserPtr self, api:
 class ReviewHandler {
  public:
   ReviewHandler(Env env, registry::Registry& registry, Authenticator& authenticator,
-                Authorizer& authorizer, Access* access)
+                LegacyTokenTracker& legacy_tokens, Authorizer& authorizer, Access* access)
       : env_(env),
         registry_(registry),
         authenticator_(authenticator),
+        legacy_tokens_(legacy_tokens),
         authorizer_(authorizer),
         access_(access) {}
 
   Task<Result<http::Response>> serve(Context* context);  // create
 
  private:
-  Task<Result<api::Value>> token_review(api::Value doc);
+  Task<Result<api::Value>> token_review(Context* c, api::Value doc);
   Result<api::Value> rules_review(const Context& c, api::Value doc);
 
   Env env_;
   registry::Registry& registry_;
   Authenticator& authenticator_;
+  LegacyTokenTracker& legacy_tokens_;
   Authorizer& authorizer_;
   Access* access_;
 };

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "authn/legacy_tokens.hpp"
 #include "common/request_info.hpp"
 #include "common/status.hpp"
 #include "flowcontrol/flow_control.hpp"
@@ -30,6 +31,7 @@ struct Context {
   std::unique_ptr<const Attributes> route_attributes;
   UserPtr user;       // the effective user
   UserPtr real_user;  // the authenticated user; differs only with Impersonate-User
+  LegacyTokenUse legacy_token;
   std::string_view impersonation_constraint;  // the verb that allowed a constrained impersonation
   std::string reason;                         // the authorizer's reason for its decision, if any
   api::ResourcePtr resource;
