@@ -2,6 +2,8 @@
 
 #include <filesystem>
 
+#include "skiff/api/client/kubeconfig_users.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -28,13 +30,25 @@ Result<std::string> data_or_file(const std::string& field, std::string_view inli
   return files::read(dir / file);
 }
 
+struct BasicAuth {
+  std::string username, password;
+
+  void json_fields(api::JsonFields& f) {
+    f("username", username);
+    f("password", password);
+  }
+};
+
+Error unsupported_credential(const std::string& field) {
+  return bad_request("the kubeconfig's user relies on \"" + field +
+                     "\", which skiff does not support; use a client certificate or a token");
+}
+
+// Leaves `username` and `password` to the caller.
 Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::path& dir,
                        ClusterAccess& out) {
-  for (const char* field : {"exec", "auth-provider", "username", "as"}) {
-    if (!user.json()[field].is_null()) {
-      return bad_request("the kubeconfig's user relies on \"" + std::string(field) +
-                         "\", which skiff does not support; use a client certificate or a token");
-    }
+  for (const char* field : {"exec", "auth-provider", "as"}) {
+    if (!user.json()[field].is_null()) return unsupported_credential(field);
   }
   SKIFF_TRY(out.tls.identity.certificate_pem,
             data_or_file("client-certificate", user.client_certificate_data(),
@@ -152,10 +166,46 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
     return bad_request(fmt::format("failed to load the certificate-authority {}: the file is empty",
                                    cluster.certificate_authority()));
   }
-  SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(),
-                        directory_of("users", context.user()), out));
+  const auto user = find_named(config.users(), context.user()).user();
+  if (user.has_username()) return unsupported_credential("username");
+  SKIFF_CHECK(read_user(user, directory_of("users", context.user()), out));
   const auto& ns = context.namespace_();
   if (!ns.empty()) out.ns = ns;
+  return out;
+}
+
+Result<KubeconfigUsers> KubeconfigUsers::load(const std::string& path) {
+  KubeconfigUsers out;
+  out.path_ = path;
+  SKIFF_TRY(out.config_, read_kubeconfig_file(path));
+  for (const auto entry : api::clientcmdv1::Config(out.config_).users()) {
+    SKIFF_CHECK(annotate(out.credentials(entry.name()), path + ": user \"" + entry.name() + '"'));
+  }
+  return out;
+}
+
+bool KubeconfigUsers::contains(std::string_view name) const {
+  return find_named(api::clientcmdv1::Config(config_).users(), name).is_set();
+}
+
+std::string KubeconfigUsers::current() const {
+  const api::clientcmdv1::Config config(config_);
+  return find_named(config.contexts(), config.current_context()).context().user();
+}
+
+Result<Credentials> KubeconfigUsers::credentials(const std::string& name) const {
+  const auto user = find_named(api::clientcmdv1::Config(config_).users(), name).user();
+  ClusterAccess access;
+  SKIFF_CHECK(read_user(user, std::filesystem::path(path_).parent_path(), access));
+  Credentials out{std::move(access.tls.identity), ""};
+  if (!out.identity.empty()) SKIFF_CHECK(http::check_identity(out.identity));
+  if (!user.username().empty()) {
+    if (!access.token.empty()) return bad_request("a token and a username are mutually exclusive");
+    SKIFF_TRY(const auto basic, api::decode_record<BasicAuth>(user.json()));
+    out.authorization = "Basic " + base64_encode(basic.username + ":" + basic.password);
+  } else if (!access.token.empty()) {
+    out.authorization = "Bearer " + access.token;
+  }
   return out;
 }
 

@@ -62,6 +62,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
         self.server.requests.append(request)
+        certificate = self.connection.getpeercert() if self.server.certificate else None
+        self.server.callers.append((self.headers["Authorization"], certificate and certificate["subject"][0][0][1]))
         status, headers = self.server.failures.pop(0) if self.server.failures else (200, {})
         response = self.server.respond(self.path.partition("?")[0], request)
         body = response if isinstance(response, bytes) else json.dumps(response).encode()
@@ -81,14 +83,14 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 class Webhook(http.server.ThreadingHTTPServer):
     """Answers JSON requests on loopback with respond(path, request), and keeps them in `requests`.
-    Serves STEM.crt, or a new certificate."""
+    Serves STEM.crt, or a new certificate. `callers` has their Authorization headers and certificates' names."""
 
     request_queue_size = 128
 
     def __init__(self, respond, scheme="https", stem=None):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.respond, self.requests, self.url = respond, [], f"{scheme}://127.0.0.1:{self.server_port}"
-        self.certificate = None
+        self.certificate, self.callers = None, []
         self.failures = []  # the status and headers of the next responses
         if scheme == "https":
             stem = stem or new_certificate(
@@ -99,6 +101,10 @@ class Webhook(http.server.ThreadingHTTPServer):
             context.load_cert_chain(self.certificate, self.key)
             self.socket = context.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def verify_clients(self, ca_file):
+        self.socket.context.load_verify_locations(ca_file)
+        self.socket.context.verify_mode = ssl.CERT_OPTIONAL
 
     def client_config(self, path):
         return {"url": self.url + path, "caBundle": base64.b64encode(self.certificate.read_bytes()).decode()}

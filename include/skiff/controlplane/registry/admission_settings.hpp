@@ -7,12 +7,17 @@
 #include <bitset>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "skiff/api/pod_security.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/result.hpp"
+
+namespace skiff::client {
+class KubeconfigUsers;  // kubeconfig_users.hpp
+}
 
 namespace skiff::registry {
 
@@ -90,6 +95,10 @@ struct AdmissionSettings {
   api::Value allowed_tolerations;  // empty allows all
 
   std::vector<EventLimit> event_limits;  // EventRateLimit
+
+  // The credentials for mutating and for validating webhooks; null for none.
+  std::shared_ptr<const client::KubeconfigUsers> mutating_webhook_users;
+  std::shared_ptr<const client::KubeconfigUsers> validating_webhook_users;
 };
 
 // The names of the plugins that can be enabled and disabled, sorted.
@@ -98,7 +107,7 @@ std::vector<std::string> admission_plugin_names();
 // Builds the settings from --enable-admission-plugins, --disable-admission-plugins and
 // --admission-control-config-file. `configuration` is null or an AdmissionConfiguration
 // (apiserver.config.k8s.io/v1) with each plugin's `configuration` inline. Fails with bad_request if
-// invalid.
+// invalid. Blocks to read the kubeconfig files that it names.
 Result<AdmissionSettings> admission_settings(const std::vector<std::string>& enable,
                                              const std::vector<std::string>& disable,
                                              const api::Value& configuration);

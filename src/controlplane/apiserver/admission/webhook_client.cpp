@@ -46,22 +46,25 @@ Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig con
 }
 
 std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bundle,
-                                                        const std::string& server_name) {
+                                                        const std::string& server_name,
+                                                        const http::TlsIdentity& identity) {
   constexpr std::size_t kMaxClients = 256;
-  const auto key = std::pair(ca_bundle, server_name);
+  const auto key = std::tuple(ca_bundle, server_name, identity.certificate_pem);
   if (const auto known = clients_.find(key); known != clients_.end()) return known->second;
   if (clients_.size() >= kMaxClients) clients_.clear();
   http::ClientOptions options;
   options.user_agent = "kube-apiserver-admission";
   options.tls.server_name = server_name;
+  options.tls.identity = identity;
   if (const auto pem = base64_decode(ca_bundle)) options.tls.ca_pem = *pem;
   auto client = std::make_shared<http::Client>(env_, std::move(options));
   return clients_.emplace(key, std::move(client)).first->second;
 }
 
-Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration timeout) {
+Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration timeout,
+                                        WebhookCredentials* credentials) {
   if (isolated_) co_return isolation_error();
-  Result<Value> response = co_await post(config, std::move(review), timeout);
+  Result<Value> response = co_await post(config, std::move(review), timeout, credentials);
   if (response) {
     failures_.clear(config);
   } else {
@@ -70,20 +73,26 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   co_return response;
 }
 
-Task<Result<Value>> WebhookClient::post(Value config, Value review, Duration timeout) {
+Task<Result<Value>> WebhookClient::post(Value config, Value review, Duration timeout,
+                                        WebhookCredentials* credentials) {
   SKIFF_CO_TRY(const Address to, address_of(WebhookClientConfig(config), timeout));
+  const std::string authority = to.origin.substr(to.origin.rfind('/') + 1);
+  client::Credentials own;
+  if (credentials) {
+    SKIFF_CO_TRY(own, co_await credentials->for_webhook(authority));
+  }
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = to.target;
-  if (!to.server_name.empty())
-    request.headers.add("Host", to.origin.substr(to.origin.rfind('/') + 1));
+  if (!to.server_name.empty()) request.headers.add("Host", authority);
+  if (!own.authorization.empty()) request.headers.add("Authorization", own.authorization);
   request.headers.add("Content-Type", "application/json");
   request.headers.add("Accept", "application/json");
   request.body = api::to_json(review);
   request.timeout = timeout;
   request.max_body = kResponseBytes + kResponseBytesPerRequestByte * request.body.size();
   const std::shared_ptr<http::Client> client =
-      client_for(WebhookClientConfig(config).ca_bundle(), to.server_name);
+      client_for(WebhookClientConfig(config).ca_bundle(), to.server_name, own.identity);
   const auto transport = [&](http::ClientRequest r) {
     r.url = to.endpoint + r.url;
     if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly

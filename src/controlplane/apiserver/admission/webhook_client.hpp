@@ -5,7 +5,9 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <tuple>
 
+#include "admission/webhook_credentials.hpp"
 #include "admission/webhook_failures.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
@@ -22,8 +24,9 @@ class WebhookClient {
 
   // Sends `review` and returns the parsed response. `config` is a
   // clientConfig (url or service, caBundle). Errors have upstream's form: `failed to call webhook:
-  // Post "URL": CAUSE`.
-  Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
+  // Post "URL": CAUSE`. `credentials` may be null.
+  Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout,
+                                WebhookCredentials* credentials = nullptr);
   // call() records its outcome here. Callers record the responses that they find invalid.
   WebhookFailures& failures() noexcept { return failures_; }
 
@@ -37,16 +40,19 @@ class WebhookClient {
   };
   Result<Address> address_of(api::admissionregistrationv1::WebhookClientConfig config,
                              Duration timeout) const;
-  Task<Result<api::Value>> post(api::Value config, api::Value review, Duration timeout);
+  Task<Result<api::Value>> post(api::Value config, api::Value review, Duration timeout,
+                                WebhookCredentials* credentials);
   std::shared_ptr<http::Client> client_for(const std::string& ca_bundle,
-                                           const std::string& server_name);
+                                           const std::string& server_name,
+                                           const http::TlsIdentity& identity);
 
   Env env_;
   registry::Registry& registry_;
   bool isolated_;
   WebhookFailures failures_{*env_.clock};
-  // One client per CA and server name, to reuse connections. There are few configurations.
-  std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
+  // One client per CA, server name and client certificate, to reuse connections. There are few.
+  std::map<std::tuple<std::string, std::string, std::string>, std::shared_ptr<http::Client>>
+      clients_;
 };
 
 // Returns the webhook's first review version that skiff supports: "v1" or "v1beta1".

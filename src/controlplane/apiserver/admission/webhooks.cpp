@@ -270,7 +270,10 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   Duration* const waited = request.context->waited;
   const TimePoint begin = env_.clock->now();
   const TimePoint origin = begin - (waited ? *waited : Duration());
-  Result<Value> response = co_await client_.call(hook.client_config, std::move(review), timeout);
+  WebhookCredentials* credentials =
+      call->mutating ? &mutating_credentials_ : &validating_credentials_;
+  Result<Value> response =
+      co_await client_.call(hook.client_config, std::move(review), timeout, credentials);
   if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
   using enum AdmissionMetrics::WebhookCall::Outcome;
   const auto record = [&](auto outcome, int status) {

@@ -63,6 +63,10 @@ class Webhooks {
   store::Mirror mirror_;
   WebhookClient& client_;
   Converter& converter_;
+  WebhookCredentials mutating_credentials_{env_,
+                                           registry_.options().admission->mutating_webhook_users};
+  WebhookCredentials validating_credentials_{
+      env_, registry_.options().admission->validating_webhook_users};
   AdmissionMetrics metrics_{*env_.metrics};
   std::map<std::string, std::vector<WebhookPtr>> by_key_;  // by store key
 };

@@ -6,6 +6,8 @@
 #include <algorithm>
 #include <array>
 
+#include "skiff/api/client/kubeconfig_users.hpp"
+#include "skiff/api/record.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -151,6 +153,34 @@ Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c,
   return {};
 }
 
+// A misspelled field would silently drop a restriction or a credential.
+void refuse_other_fields(api::JsonFields& f, std::initializer_list<std::string_view> known) {
+  for (const api::Member& m : f.in().members()) {
+    if (std::ranges::count(known, std::string_view(m.name)) == 0)
+      f.member(m).fail("is not supported");
+  }
+}
+
+struct WebhookAdmissionConfiguration {
+  std::string kubeconfig_file;
+
+  void json_fields(api::JsonFields& f) {
+    refuse_other_fields(f, {"apiVersion", "kind", "kubeConfigFile"});
+    f("kubeConfigFile", kubeconfig_file);
+  }
+};
+
+Result<void> read_webhook_users(const Value& c,
+                                std::shared_ptr<const client::KubeconfigUsers>& out) {
+  SKIFF_TRY(const auto parsed, api::decode_record<WebhookAdmissionConfiguration>(c));
+  const std::string& path = parsed.kubeconfig_file;
+  if (path.empty()) return {};
+  if (!path.starts_with('/')) return bad_request("kubeConfigFile must be an absolute path");
+  SKIFF_TRY(auto users, annotate(client::KubeconfigUsers::load(path), "kubeConfigFile"));
+  out = std::make_shared<const client::KubeconfigUsers>(std::move(users));
+  return {};
+}
+
 Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, AdmissionSettings& out) {
   const auto& name = entry.name();
   const Value& c = entry.configuration();
@@ -165,6 +195,10 @@ Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, Admission
       return read_tolerations(configv1::PodTolerationRestrictionConfiguration(c), out);
     case Plugin::event_rate_limit:
       return read_event_limits(configv1::EventRateLimitConfiguration(c), out);
+    case Plugin::mutating_admission_webhook:
+      return read_webhook_users(c, out.mutating_webhook_users);
+    case Plugin::validating_admission_webhook:
+      return read_webhook_users(c, out.validating_webhook_users);
     default:
       return bad_request("takes no configuration");
   }
