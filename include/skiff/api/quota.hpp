@@ -25,6 +25,12 @@ ResourceList quota_usage(const GroupResource& group_resource, const Value& objec
 // the pods plus claimed_extended_resources().
 bool is_extended_quota(std::string_view resource);
 
+// Whether `object` meets `scope`, a ScopedResourceSelectorRequirement.
+bool in_quota_scope(const GroupResource& group_resource, const Value& object, const Value& scope);
+
+// Returns the `scopes` and the `scopeSelector` of a ResourceQuota's spec as such requirements.
+std::vector<Value> quota_scopes(const Value& spec);
+
 // Returns the devices in one namespace's ResourceClaims, keyed by the quota names of the extended
 // resources that their DeviceClasses provide (KEP-5004). Omits the devices that the scheduler has
 // claimed for a pod's own requests, which count for the pod. `find_pod` takes a name, and returns

@@ -149,8 +149,15 @@ std::vector<std::string> attribute_classes(corev1::PersistentVolumeClaim claim) 
   return out;
 }
 
-// `scope`: {scopeName, operator, values}.
-bool in_scope(const GroupResource& group_resource, const Value& object, const Value& scope) {
+bool in_all_scopes(const GroupResource& group_resource, const Value& object, const Value& spec) {
+  return std::ranges::all_of(quota_scopes(spec), [&](const Value& scope) {
+    return in_quota_scope(group_resource, object, scope);
+  });
+}
+
+}  // namespace
+
+bool in_quota_scope(const GroupResource& group_resource, const Value& object, const Value& scope) {
   using Scope = corev1::ResourceQuotaScope;
   const Scope name = corev1::ScopedResourceSelectorRequirement(scope).scope_name();
   if (name == Scope::kVolumeAttributesClass) {
@@ -175,20 +182,16 @@ bool in_scope(const GroupResource& group_resource, const Value& object, const Va
       priority.empty() ? std::vector<std::string>() : std::vector<std::string>{priority});
 }
 
-bool in_all_scopes(const GroupResource& group_resource, const Value& object,
-                   corev1::ResourceQuotaSpec spec) {
-  for (const auto name : spec.scopes()) {
-    Value scope;
-    edit<corev1::ScopedResourceSelectorRequirement>(scope).set_scope_name(name).set_operator(
-        "Exists");
-    if (!in_scope(group_resource, object, scope)) return false;
+std::vector<Value> quota_scopes(const Value& spec) {
+  const corev1::ResourceQuotaSpec view(spec);
+  std::vector<Value> out;
+  for (const auto name : view.scopes()) {
+    const auto scope = edit<corev1::ScopedResourceSelectorRequirement>(out.emplace_back());
+    scope.set_scope_name(name).set_operator("Exists");
   }
-  return std::ranges::all_of(spec.scope_selector().match_expressions(), [&](auto scope) {
-    return in_scope(group_resource, object, scope.json());
-  });
+  for (const auto scope : view.scope_selector().match_expressions()) out.push_back(scope.json());
+  return out;
 }
-
-}  // namespace
 
 std::optional<GroupResource> quota_group_resource(std::string_view resource) {
   if (resource.starts_with(kCount)) {
@@ -284,8 +287,7 @@ bool QuotaTally::has_scopes() const {
 }
 
 ResourceList QuotaTally::usage_of(const GroupResource& group_resource, const Value& object) const {
-  if (!group_resources_.contains(group_resource) ||
-      !in_all_scopes(group_resource, object, corev1::ResourceQuotaSpec(spec_)))
+  if (!group_resources_.contains(group_resource) || !in_all_scopes(group_resource, object, spec_))
     return {};
   ResourceList usage = quota_usage(group_resource, object);
   std::erase_if(usage, [&](const auto& entry) { return !used_.contains(entry.first); });
@@ -367,7 +369,7 @@ std::string QuotaTally::missing_constraints(const Value& pod) const {
   const auto spec = corev1::Pod(pod).spec();
   const auto pod_level = spec.resources();
   if (!pod_level.requests().empty() || !pod_level.limits().empty()) return "";
-  if (!in_all_scopes({"", "pods"}, pod, corev1::ResourceQuotaSpec(spec_))) return "";
+  if (!in_all_scopes({"", "pods"}, pod, spec_)) return "";
   std::string out;
   for (const auto& [name, quantity] : used_) {
     std::string_view what = name;

@@ -74,6 +74,14 @@ struct EventLimit {
   std::size_t buckets = 4096;  // LRU cache size
 };
 
+// What may be consumed only in a namespace that has a ResourceQuota for it.
+struct LimitedResource {
+  std::string group;
+  std::string resource;
+  std::vector<std::string> match_contains;  // parts of names in spec.hard
+  std::vector<api::Value> match_scopes;     // ScopedResourceSelectorRequirements
+};
+
 struct AdmissionSettings {
   AdmissionSettings();  // the defaults
   bool has(Plugin plugin) const { return plugins.test(static_cast<std::size_t>(plugin)); }
@@ -94,7 +102,8 @@ struct AdmissionSettings {
   api::Value default_tolerations;
   api::Value allowed_tolerations;  // empty allows all
 
-  std::vector<EventLimit> event_limits;  // EventRateLimit
+  std::vector<EventLimit> event_limits;            // EventRateLimit
+  std::vector<LimitedResource> limited_resources;  // ResourceQuota
 
   // The credentials for mutating and for validating webhooks; null for none.
   std::shared_ptr<const client::KubeconfigUsers> mutating_webhook_users;

@@ -181,6 +181,59 @@ Result<void> read_webhook_users(const Value& c,
   return {};
 }
 
+struct LimitedScope {
+  std::string name, operator_;
+  std::vector<std::string> values;
+
+  void json_fields(api::JsonFields& f) {
+    f.required("scopeName", name);
+    f("operator", operator_);
+    f.omit_empty("values", values);
+    if (!f.reading()) return;
+    refuse_other_fields(f, {"scopeName", "operator", "values"});
+    const bool selects = name == "PriorityClass" || name == "VolumeAttributesClass";
+    const bool compares = operator_ == "In" || operator_ == "NotIn";
+    const bool tests = operator_ == "Exists" || operator_ == "DoesNotExist";
+    if (selects && (values.empty() ? !tests : !compares))
+      f.fail("needs In or NotIn with values, or Exists or DoesNotExist without");
+    if (!selects && !contains({"Terminating", "NotTerminating", "BestEffort", "NotBestEffort",
+                               "CrossNamespacePodAffinity"},
+                              name))
+      f.fail("has an unknown scopeName");
+  }
+};
+
+struct LimitedResourceEntry {
+  LimitedResource limited;
+
+  void json_fields(api::JsonFields& f) {
+    refuse_other_fields(f, {"apiGroup", "resource", "matchContains", "matchScopes"});
+    f("apiGroup", limited.group);
+    f("resource", limited.resource);
+    if (limited.resource.empty()) f.object("resource").fail("is required");
+    f("matchContains", limited.match_contains);
+    std::vector<LimitedScope> scopes;
+    f("matchScopes", scopes);
+    for (const LimitedScope& scope : scopes)
+      limited.match_scopes.push_back(api::encode_record(scope));
+  }
+};
+
+struct ResourceQuotaConfiguration {
+  std::vector<LimitedResourceEntry> entries;
+
+  void json_fields(api::JsonFields& f) {
+    refuse_other_fields(f, {"apiVersion", "kind", "limitedResources"});
+    f("limitedResources", entries);
+  }
+};
+
+Result<void> read_limited_resources(const Value& c, AdmissionSettings& out) {
+  SKIFF_TRY(const auto parsed, api::decode_record<ResourceQuotaConfiguration>(c));
+  for (const auto& entry : parsed.entries) out.limited_resources.push_back(entry.limited);
+  return {};
+}
+
 Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, AdmissionSettings& out) {
   const auto& name = entry.name();
   const Value& c = entry.configuration();
@@ -199,6 +252,8 @@ Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, Admission
       return read_webhook_users(c, out.mutating_webhook_users);
     case Plugin::validating_admission_webhook:
       return read_webhook_users(c, out.validating_webhook_users);
+    case Plugin::resource_quota:
+      return read_limited_resources(c, out);
     default:
       return bad_request("takes no configuration");
   }

@@ -2,6 +2,7 @@
 #include "core/quota_usage.hpp"
 #include "core/core.hpp"
 #include "core/errors.hpp"
+#include "core/limited_resources.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/storage/store/checksum.hpp"
 #include "storage/keys.hpp"
@@ -263,6 +264,9 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
     call.dependencies.increments.push_back(kQuotaChanges.read(store_, store::checksum(ns)));
   }
   const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
+  const QuotaRequest write{resource, ns, *request.object, request.old};
+  SKIFF_CHECK(
+      check_limited_resources(call.core.options.admission->limited_resources, write, quotas));
   if (quotas.empty()) {
     call.require_none("resourcequotas");
     return {};
@@ -273,7 +277,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const Result<ItemPtr> changed = store_.get(changes);
   call.dependencies.guards.push_back(
       {store::Range::key(changes), changed ? (*changed)->modified : 0});
-  return charge(call, {resource, ns, *request.object, request.old}, quotas);
+  return charge(call, write, quotas);
 }
 
 }  // namespace skiff::registry

@@ -13,6 +13,7 @@ using client::resources::kNamespaces;
 using client::resources::kNodes;
 using client::resources::kPersistentVolumeClaims;
 using client::resources::kPods;
+using client::resources::kResourceQuotas;
 using client::resources::kServiceAccounts;
 using client::resources::kServices;
 
@@ -55,6 +56,17 @@ void annotate_default(Fixture& f, const char* name, const std::string& value) {
   REQUIRE(error_of(done) == "");
 }
 
+std::string limiting(std::string_view entry) {
+  return R"({"kind":"AdmissionConfiguration","plugins":[{"name":"ResourceQuota","configuration":{
+      "kind":"ResourceQuotaConfiguration","limitedResources":[)" +
+         std::string(entry) + "]}}]}";
+}
+
+void create_quota(Fixture& f, const std::string& name, const std::string& spec) {
+  const std::string quota = R"({"metadata":{"name":")" + name + R"("},"spec":)" + spec + "}";
+  REQUIRE(error_of(f.create(kResourceQuotas.in("default"), quota)) == "");
+}
+
 const client::Ref kDefaultPods = kPods.in("default");
 
 }  // namespace
@@ -74,6 +86,62 @@ TEST_CASE("names of plugins are checked") {
 TEST_CASE("pods need no ServiceAccount if its admission plugin is disabled") {
   Fixture f(options_with({}, {"ServiceAccount"}));
   CHECK(error_of(f.create(kDefaultPods, pod())) == "");
+}
+
+TEST_CASE("limited resources and webhook credentials are checked at the start") {
+  CHECK(rejection({}, {},
+                  limiting(R"({"resource":"pods","matchScopes":[{"scopeName":"BestEffort"}]})")) ==
+        "");
+  for (const char* entry :
+       {R"({"matchContains":["cpu"]})", R"({"resource":"pods","matchContain":["cpu"]})",
+        R"({"resource":"pods","matchScopes":[{"scopeName":"Priority"}]})",
+        R"({"resource":"pods","matchScopes":[{"scopeName":"PriorityClass","operator":"In"}]})"}) {
+    CHECK(rejection({}, {}, limiting(entry)).find("limitedResources[0]") != std::string::npos);
+  }
+  CHECK(rejection({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
+      {"name":"MutatingAdmissionWebhook","configuration":{"kubeConfigFile":"a"}}]})")
+            .ends_with("must be an absolute path"));
+}
+
+TEST_CASE("limited resources need a quota that names them") {
+  Fixture f(
+      options_with({}, {}, limiting(R"({"resource":"services","matchContains":["nodeport"]})")));
+  const client::Ref services = kServices.in("default");
+  REQUIRE(error_of(f.create(services,
+                            R"({"metadata":{"name":"a"},"spec":{"ports":[{"port":1}]}})")) == "");
+  const client::WriteOptions options;
+  const auto change = [&](std::string_view patch) {
+    return error_of(f.run(f.client->patch(kServices.at("default", "a"), api::PatchType::merge,
+                                          parse(patch), options)));
+  };
+  constexpr std::string_view kNodePort = R"({"spec":{"type":"NodePort"}})";
+  CHECK(change(kNodePort).ends_with("insufficient quota to consume: services.nodeports"));
+  create_quota(f, "other", R"({"hard":{"services":"9"}})");
+  CHECK(change(kNodePort).ends_with("insufficient quota to consume: services.nodeports"));
+  create_quota(f, "ports", R"({"hard":{"services.nodeports":"9"}})");
+  CHECK(change(kNodePort) == "");
+  const client::DeleteOptions deletion;
+  REQUIRE(error_of(f.run(f.client->remove(kResourceQuotas.at("default", "ports"), deletion))) ==
+          "");
+  CHECK(change(R"({"metadata":{"labels":{"a":"b"}}})") == "");
+}
+
+TEST_CASE("limited resources with a scope need a quota that selects the pod") {
+  const auto scope = [](const std::string& name) {
+    return R"({"scopeName":"PriorityClass","operator":"In","values":[")" + name + R"("]})";
+  };
+  const auto spec = [&](const std::string& name) {
+    return R"({"hard":{"pods":"9"},"scopeSelector":{"matchExpressions":[)" + scope(name) + "]}}";
+  };
+  const std::string entry =
+      R"({"resource":"pods","matchScopes":[)" + scope("system-node-critical") + "]}";
+  Fixture f(options_with({}, {"ServiceAccount"}, limiting(entry)));
+  CHECK(error_of(f.create(kDefaultPods, pod("", "plain"))) == "");
+  const std::string critical = pod(R"("priorityClassName":"system-node-critical")");
+  create_quota(f, "other", spec("system-cluster-critical"));
+  CHECK(error_of(f.create(kDefaultPods, critical)).ends_with("these scopes: PriorityClass"));
+  create_quota(f, "critical", spec("system-node-critical"));
+  CHECK(error_of(f.create(kDefaultPods, critical)) == "");
 }
 
 TEST_CASE("images are always pulled") {
