@@ -67,9 +67,12 @@ std::optional<Authorization> Authorizer::consult(const Member& member, const Use
     case Mode::node:
       if (allows_node(user, a)) return Authorization{Decision::allow, ""};
       break;
-    case Mode::rbac:
-      if (rbac_.allows(user, a)) return Authorization{Decision::allow, kAllowedByRbac};
+    case Mode::rbac: {
+      std::string missing;
+      if (rbac_.allows(user, a, &missing)) return Authorization{Decision::allow, kAllowedByRbac};
+      if (!missing.empty()) return Authorization{Decision::no_opinion, "RBAC: " + missing};
       break;
+    }
     case Mode::webhook:
       return member.webhook->decide_locally(user, a);
     case Mode::always_allow:
@@ -121,7 +124,7 @@ Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns)
     return std::ranges::count(*members_, mode, &Member::mode) > 0;
   };
   Rules out;
-  if (uses(Mode::rbac)) out.rules = rbac_.rules_for(user, ns);
+  if (uses(Mode::rbac)) out.rules = rbac_.rules_for(user, ns, &out.error);
   if (is_master(user) || uses(Mode::always_allow)) {
     out.rules.insert(out.rules.begin(), {&kEverything, &kEveryUrl});
   }

@@ -33,6 +33,7 @@ class Authorizer {
   struct Rules {
     std::vector<const PolicyRule*> rules;  // valid until the next call of the Authorizer
     bool incomplete = false;               // an authorizer cannot list its rules
+    std::string error;                     // names the missing roles of bindings
   };
 
   // `store` and `members` outlive this. The caller may replace `members` at any time; a check that

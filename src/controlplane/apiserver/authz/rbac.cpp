@@ -175,10 +175,12 @@ void Rbac::refresh() {
 }
 
 template <class F>
-void Rbac::visit(const User& user, const std::string& ns, F&& each) {
+void Rbac::visit(const User& user, const std::string& ns, std::string* missing, F&& each) {
   refresh();
   // Groups and bindings may repeat a large role any number of times.
   std::unordered_set<const void*> subjects, cluster_wide, in_namespace;
+  constexpr std::size_t kMaxMissing = 8;
+  std::vector<std::string> errors;
   const auto visit_subject = [&](const std::string& subject) {
     const auto at = by_subject_.find(subject);
     if (at == by_subject_.end() || !subjects.insert(&*at).second) return true;
@@ -186,7 +188,13 @@ void Rbac::visit(const User& user, const std::string& ns, F&& each) {
       const Binding& b = bindings_.at(key);
       if (!b.ns.empty() && b.ns != ns) continue;
       const auto found = roles_.find(role_key(b.cluster_role, b.ns, b.role));
-      if (found == roles_.end()) continue;
+      if (found == roles_.end()) {
+        if (!missing || errors.size() == kMaxMissing) continue;
+        std::string error = fmt::format(R"({}role.rbac.authorization.k8s.io "{}" not found)",
+                                        b.cluster_role ? "cluster" : "", b.role);
+        if (!contains(errors, error)) errors.push_back(std::move(error));
+        continue;
+      }
       if (!(b.ns.empty() ? cluster_wide : in_namespace).insert(&*found).second) continue;
       for (const PolicyRule& rule : found->second) {
         if (!each(rule, b, subject)) return false;
@@ -198,34 +206,37 @@ void Rbac::visit(const User& user, const std::string& ns, F&& each) {
   for (const std::string& g : user.groups) {
     if (!visit_subject("Group:" + g)) return;
   }
+  if (missing) *missing = errors.size() > 1 ? "[" + join(errors, ", ") + "]" : join(errors, "");
 }
 
-bool Rbac::allows(const User& user, const Attributes& a) {
+bool Rbac::allows(const User& user, const Attributes& a, std::string* missing) {
   bool allowed = false;
-  visit(user, scope_of(a), [&](const PolicyRule& rule, const Binding&, const std::string&) {
-    allowed = rule.allows(a);
-    return !allowed;
-  });
+  visit(user, scope_of(a), missing,
+        [&](const PolicyRule& rule, const Binding&, const std::string&) {
+          allowed = rule.allows(a);
+          return !allowed;
+        });
   return allowed;
 }
 
 std::string Rbac::binding_that_allows(const User& user, const Attributes& a) {
   std::string out;
-  visit(
-      user, scope_of(a), [&](const PolicyRule& rule, const Binding& b, const std::string& subject) {
-        if (!rule.allows(a)) return true;
-        out =
-            fmt::format(R"({}RoleBinding "{}" of {}Role "{}" to {})", b.ns.empty() ? "Cluster" : "",
-                        b.ns.empty() ? b.name : b.name + '/' + b.ns,
-                        b.cluster_role ? "Cluster" : "", b.role, describe_subject(subject));
-        return false;
-      });
+  visit(user, scope_of(a), nullptr,
+        [&](const PolicyRule& rule, const Binding& b, const std::string& subject) {
+          if (!rule.allows(a)) return true;
+          out = fmt::format(R"({}RoleBinding "{}" of {}Role "{}" to {})",
+                            b.ns.empty() ? "Cluster" : "",
+                            b.ns.empty() ? b.name : b.name + '/' + b.ns,
+                            b.cluster_role ? "Cluster" : "", b.role, describe_subject(subject));
+          return false;
+        });
   return out;
 }
 
-std::vector<const PolicyRule*> Rbac::rules_for(const User& user, const std::string& ns) {
+std::vector<const PolicyRule*> Rbac::rules_for(const User& user, const std::string& ns,
+                                               std::string* missing) {
   std::vector<const PolicyRule*> out;
-  visit(user, ns, [&](const PolicyRule& rule, const Binding&, const std::string&) {
+  visit(user, ns, missing, [&](const PolicyRule& rule, const Binding&, const std::string&) {
     out.push_back(&rule);
     return true;
   });

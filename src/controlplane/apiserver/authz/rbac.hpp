@@ -39,10 +39,13 @@ class Rbac {
 
   explicit Rbac(store::Store& store) : mirror_(store, kKeyPrefix) {}
 
-  bool allows(const User& user, const Attributes& a);
+  // `missing`, if not null, receives an error that names the first few roles which the user's
+  // bindings refer to in vain, or "".
+  bool allows(const User& user, const Attributes& a, std::string* missing = nullptr);
   std::string binding_that_allows(const User& user, const Attributes& a);
   // Every rule that applies to `user` in `ns` ("" for cluster scope only).
-  std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns);
+  std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns,
+                                           std::string* missing = nullptr);
   // The rules of a role, or null.
   const std::vector<PolicyRule>* role(bool cluster, const std::string& ns, const std::string& name);
 
@@ -56,7 +59,7 @@ class Rbac {
   void refresh();
   void apply(const store::Item& item, bool erased);
   template <class F>
-  void visit(const User& user, const std::string& ns, F&& each);
+  void visit(const User& user, const std::string& ns, std::string* missing, F&& each);
 
   store::Mirror mirror_;
   std::unordered_map<std::string, std::vector<PolicyRule>> roles_;  // by store key

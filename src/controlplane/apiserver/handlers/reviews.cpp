@@ -236,9 +236,12 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
     add_rule(status, *rule);
   }
   status.set_incomplete(found.incomplete || bytes.exceeded());
-  if (bytes.exceeded()) status.set_evaluation_error("there are too many rules to list");
+  std::vector<std::string> errors;
+  if (!found.error.empty()) errors.push_back(found.error);
+  if (bytes.exceeded()) errors.emplace_back("there are too many rules to list");
   if (found.incomplete)
-    status.set_evaluation_error("the Webhook and Node authorizers cannot list their rules");
+    errors.emplace_back("the Webhook and Node authorizers cannot list their rules");
+  if (!errors.empty()) status.set_evaluation_error(join(errors, "; "));
   return doc;
 }
 
