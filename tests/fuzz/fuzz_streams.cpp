@@ -159,7 +159,9 @@ struct Node {
                   volumes,     puller,      statuses,  events,  probes,  services,
                   allocatable, allocations, pressures, devices, claims};
   PodWorker worker{context, PodPtr(api::Object::make(builders::pod("{containers: [{name: c}]}")))};
-  NodeStreams streams{loop.env, runtime, [this](const auto&, const auto&) { return &worker; }};
+  NodeStreams streams{loop.env, runtime, [this](const auto&, const auto&) {
+                        return FoundPod{worker.pod(), &worker};
+                      }};
 
   Node() {
     const runtime::ContainerStatus container = builders::running("c");

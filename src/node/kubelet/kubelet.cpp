@@ -1,6 +1,5 @@
 // The kubelet: wires up its components and runs the pod workers.
-#include <cstdlib>
-
+#include "skiff/node/kubelet/kubelet.hpp"
 #include "common/node_policy.hpp"
 #include "common/plugin_watcher.hpp"
 #include "common/pod.hpp"
@@ -10,11 +9,12 @@
 #include "images/peer_mirror.hpp"
 #include "node/node.hpp"
 #include "node/oom_watcher.hpp"
+#include "plugin_handlers.hpp"
+#include "pod/host_shutdown.hpp"
 #include "pod/static_pods.hpp"
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
-#include "skiff/node/kubelet/kubelet.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
@@ -63,15 +63,17 @@ class Kubelet::Impl {
         devices_(env, options_),
         dra_(env, client, options_),
         pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
-        plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
+        plugins_(env, options_.root_dir + "/plugins_registry",
+                 plugin_handlers(&drivers_, &dra_, &devices_)),
         volumes_(env, client, objects_, options_),
         local_volumes_(env, client, options_),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
         node_(env, client, runtime, images, events_, options_),
         allocations_(node_.allocatable()),
-        eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
-                  [this] { return workers(); }),
+        eviction_(
+            env, options_, runtime, images, local_volumes_, node_, pressures_,
+            [this] { return workers(); }, [this] { return finished_pods(); }),
         probes_(env, probe_options()),
         services_(informers),
         peers_(make_peers(env, informers, options_)),
@@ -182,24 +184,16 @@ class Kubelet::Impl {
   const NodeReporter& node() const { return node_; }
   const EvictionManager& eviction() const { return eviction_; }
 
-  // KEP-2000. Critical pods are stopped after the grace period of the other pods.
   Task<void> kill_pods() {
-    // The container image sets this, because there the engine's stop timeout is the limit.
-    const bool full_grace = std::getenv("SKIFF_FULL_GRACE_PERIODS") != nullptr;
-    const Duration default_grace = full_grace ? 3600s : 10s;
-    const Duration default_critical = full_grace ? 3600s : 5s;
-    const bool configured = options_.shutdown_grace > Duration::zero();
-    const Duration critical = configured ? options_.shutdown_grace_critical : default_critical;
-    const Duration others = configured ? options_.shutdown_grace - critical : default_grace;
     // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
-    context_.rejects_for_shutdown = configured && !options_.autonomous;
+    context_.rejects_for_shutdown =
+        options_.shutdown_grace > Duration::zero() && !options_.autonomous;
     log::info("kubelet", "node is shutting down; stopping pods");
     shutting_down_ = true;
     node_.event("Normal", "Shutdown", "Shutdown manager detected shutdown event");
     node_.set_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
-    co_await shut_down_pods(false, others);
-    co_await shut_down_pods(true, critical);
+    co_await shut_down_pods(&context_);
     co_await env_.clock->sleep_for(1s);  // allow final status updates
   }
 
@@ -210,40 +204,6 @@ class Kubelet::Impl {
       co_await env_.clock->sleep_for(10s);
       if (stopping_ || attempt()) co_return;
     }
-  }
-
-  Task<void> shut_down_pods(bool critical, Duration grace) {
-    constexpr const char* kMessage = "Pod was terminated in response to imminent node shutdown.";
-    PodWorkers ending;
-    for (const auto& worker : workers()) {
-      const bool is_critical = worker->pod()->spec().priority() >= kSystemCriticalPriority;
-      if (is_critical != critical) continue;
-      if (context_.rejects_for_shutdown && !is_static_uid(worker->pod()->uid())) {
-        worker->fail({"Terminated", kMessage, true}, grace);
-      } else {
-        worker->suspend(grace);
-      }
-      ending.push_back(worker);
-    }
-    co_await wait_released(env_.clock, std::move(ending), grace);
-  }
-
-  std::map<std::string, PluginWatcher::Handler> plugin_handlers() {
-    PluginWatcher::Handler storage;
-    storage.added = [this](Plugin p) { return drivers_.add(std::move(p)); };
-    storage.removed = [this](Plugin p) -> Task<void> {
-      const Result<void> done = co_await drivers_.remove(p.name);
-      if (!done)
-        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", done.error()}});
-    };
-    PluginWatcher::Handler devices;
-    devices.added = [this](Plugin p) { return dra_.add(std::move(p)); };
-    devices.removed = [this](Plugin p) -> Task<void> {
-      dra_.remove(p);
-      co_return;
-    };
-    const PluginWatcher::Handler device_plugins{std::bind_front(&DeviceManager::add, &devices_)};
-    return {{"CSIPlugin", storage}, {"DRAPlugin", devices}, {"DevicePlugin", device_plugins}};
   }
 
   Task<Result<void>> remove_sandbox(std::string id) {
@@ -417,6 +377,7 @@ class Kubelet::Impl {
       if (selected(uid) && !known.contains(uid)) devices_.release(uid);
     }
     if (!static_pods) {
+      co_await adopt_terminal_pods();
       co_return co_await env_.blocking->run([&root = options_.root_dir, &known] {
         remove_pod_logs(root, [&](const std::string& uid) { return !known.contains(uid); });
       });
@@ -425,6 +386,16 @@ class Kubelet::Impl {
     for (const PodPtr& pod : static_pods_.all()) {
       const Result<void> reset = co_await forget_terminal_state(pod->uid());
       if (!reset) log::warn("kubelet", "failed to reset a static pod", {{"error", reset.error()}});
+    }
+  }
+
+  // A pod that is terminal in the API gets a worker only if it still has something to release.
+  Task<void> adopt_terminal_pods() {
+    std::set<std::string> unreleased = co_await volumes_.pods_with_directories();
+    unreleased.merge(dra_.pods());
+    unreleased.merge(devices_.pods());
+    for (const PodPtr& pod : finished_pods()) {
+      if (unreleased.contains(pod->uid())) ensure_worker(pod);
     }
   }
 
@@ -446,27 +417,40 @@ class Kubelet::Impl {
 
   void on_pod(const PodPtr& old, const PodPtr& now) {
     if (old && (!now || now->uid() != old->uid())) {
+      if (is_finished(*old) && !started_.contains(old->uid())) update_worker(old);  // for its logs
       const auto it = workers_.find(old->uid());
       if (it != workers_.end()) it->second->update(nullptr);
-      finished_.erase(old->uid());
+      finalizing_.erase(old->uid());
     }
-    if (now && finished_.contains(now->uid())) return;
-    if (!now || stopping_) return;
-    if (shutting_down_ && !context_.rejects_for_shutdown && !workers_.contains(now->uid())) return;
-    const bool is_new = started_.insert(now->uid()).second;
-    ensure_worker(now).update(now);
+    if (now && (now->deleting() || !is_finished(*now))) update_worker(now);
+  }
+
+  // Starts the worker if necessary.
+  void update_worker(const PodPtr& pod) {
+    if (stopping_ || finalizing_.contains(pod->uid())) return;
+    if (shutting_down_ && !context_.rejects_for_shutdown && !workers_.contains(pod->uid())) return;
+    const bool is_new = started_.insert(pod->uid()).second;
+    ensure_worker(pod).update(pod);
     if (is_new) {
-      worker_tasks_.spawn("pod " + now->key().to_string(), run_worker(workers_.at(now->uid())));
+      worker_tasks_.spawn("pod " + pod->key().to_string(), run_worker(workers_.at(pod->uid())));
     }
   }
 
   Task<void> run_worker(std::shared_ptr<PodWorker> worker) {
     const std::string uid = worker->pod()->uid();
     co_await worker->run();
+    if (worker->finished()) {
+      workers_.erase(uid);
+      started_.erase(uid);
+      // The worker may have ignored the last change.
+      on_pod(nullptr, worker->pod());
+      if (worker->removed()) on_pod(worker->pod(), nullptr);
+      co_return;
+    }
     // While the pod is cached, an outdated version of it must not start another worker, which would
     // overwrite the last status.
     const PodPtr cached = pods_.get(worker->pod()->key());
-    if (cached && cached->uid() == uid) finished_.insert(uid);
+    if (cached && cached->uid() == uid) finalizing_.insert(uid);
     workers_.erase(uid);
     co_await remove_leftovers(uid);
     started_.erase(uid);
@@ -502,11 +486,24 @@ class Kubelet::Impl {
     return out;
   }
 
-  PodWorker* find(const std::string& ns, const std::string& name) {
+  // See PodWorker::finished(). Nothing is kept in memory for such a pod.
+  bool is_finished(corev1::Pod pod) const {
+    return api::is_pod_terminal(pod) && !is_static_uid(pod.uid()) && gets_worker(pod) &&
+           !workers_.contains(pod.uid());
+  }
+
+  std::vector<PodPtr> finished_pods() {
+    std::vector<PodPtr> out = all_pods();
+    std::erase_if(out, [this](const PodPtr& pod) { return !is_finished(*pod); });
+    return out;
+  }
+
+  FoundPod find(const std::string& ns, const std::string& name) {
     PodPtr pod = pods_.get(ns, name);
     if (!pod || is_mirror_pod(*pod)) pod = static_pods_.find({ns, name});
     const auto it = pod ? workers_.find(pod->uid()) : workers_.end();
-    return it != workers_.end() ? it->second.get() : nullptr;
+    if (it != workers_.end()) return {it->second->pod(), it->second.get()};
+    return {pod && is_finished(*pod) ? pod : nullptr};
   }
 
   bool has_usable_names(corev1::Pod pod) const {
@@ -558,8 +555,8 @@ class Kubelet::Impl {
   bool stopping_ = false;
   bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
-  std::set<std::string> started_;   // pods whose run_worker() has not returned
-  std::set<std::string> finished_;  // pods that only their finalizers keep
+  std::set<std::string> started_;     // pods whose run_worker() has not returned
+  std::set<std::string> finalizing_;  // pods that only their finalizers keep
   bool registered_ = false;
   bool plugins_started_ = false;
   Signal registration_;

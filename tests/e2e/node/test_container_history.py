@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from common import text_of, wait_for
+from common import text_of, wait_equal, wait_for
 from images import preload
 from manifests import BUSYBOX, busybox_pod
-from node_state import reset_as_by_reboot
+from node_state import reset_as_by_reboot, traces_of_pods
 from nodes import Server
 from pods import container, container_status, host_path, log_of, mounted, pod_with, start_pods
 from pods import wait_container, wait_log, wait_restarted
@@ -76,6 +76,35 @@ def test_history_survives_reboots(server, api, tmp_path):
     assert container_status(api.wait_phase("job", "Succeeded"), "done")["restartCount"] == 0
     assert runs("done", "busy") == [1, 3]
     (server.files / "static/pod.json").unlink()
+
+
+@pytest.mark.isolated
+def test_finished_pod_keeps_only_its_status_and_logs(server, api, tmp_path):
+    def check_is_kept():
+        assert api.logs("twice", container="twice") == "2\n"
+        assert api.logs("twice", container="twice", previous=True) == api.logs("twice", container="init") == "1\n"
+        with pytest.raises(AssertionError, match="previous terminated container"):
+            api.logs("twice", container="init", previous=True)
+        assert api.get("pod", "twice")["status"] == finished["status"]
+
+    def files():
+        return [*pathlib.Path("/var/log/pods").glob(api.namespace + "_*"), *server.data.glob("kubelet/terminated/*")]
+
+    spec = {"restartPolicy": "OnFailure", "initContainers": [counting("init")]}
+    api.create(counting_pod("twice", tmp_path, "test $(wc -l < /v/twice) = 2", **spec))
+    api.create(counting_pod("held", tmp_path, restartPolicy="Never", metadata={"finalizers": ["example.com/hold"]}))
+    finished = api.wait_phase("twice", "Succeeded")
+    api.wait_phase("held", "Succeeded")
+    wait_equal(lambda: {kind for kind, n in traces_of_pods(server).items() if n} - {"mounts"}, set())
+    check_is_kept()
+    assert len(files()) == 4
+    api.delete("pod", "held")
+    wait_equal(lambda: len(files()), 2)
+    server.kill()
+    server.start()
+    check_is_kept()
+    api.expect(200, "DELETE", api.path("pod", "twice") + "?gracePeriodSeconds=0")
+    wait_equal(files, [])
 
 
 def test_end_of_a_pod_is_synced_once(server, api, tmp_path):

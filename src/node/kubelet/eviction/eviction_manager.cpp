@@ -137,7 +137,8 @@ Task<Signals> EvictionManager::collect_garbage() {
       disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);
   const std::uint64_t wanted =
       needs_collection(disk) ? target - std::min(target, disk.available) : 0;
-  const std::uint64_t freed = co_await free_images(wanted);
+  // As upstream, where their containers remain: a CronJob keeps its image between its runs.
+  const std::uint64_t freed = co_await free_images(wanted, finished_pods_());
   const bool failed_before = std::exchange(image_check_failed_, freed < wanted);
   if (image_check_failed_) {
     const std::string message = fmt::format(
@@ -192,6 +193,11 @@ Task<bool> EvictionManager::reclaim_disk(std::uint64_t image_bytes) {
   std::erase_if(workers, [](const auto& w) { return w->releasing(); });  // may be stuck
   for (const auto& worker : workers) worker->discard_containers();
   co_await wait_released(env_.clock, workers, kEvictionTimeout);
+  std::set<std::string> finished;
+  for (const PodPtr& pod : finished_pods_()) finished.insert(pod->uid());
+  co_await env_.blocking->run([&root = options_.root_dir, &finished] {
+    remove_pod_logs(root, [&](const std::string& uid) { return finished.contains(uid); });
+  });
   if (image_bytes > 0 && images_.store() != nullptr) co_await images_.store()->remove_compressed();
   co_await free_images(image_bytes);
   const Signals signals = co_await read_signals();
@@ -306,7 +312,8 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, D
   co_return true;
 }
 
-Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted) {
+Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted,
+                                                 std::vector<PodPtr> also_used_by) {
   std::uint64_t freed = 0;
   const auto images = co_await images_.list();
   if (!images) co_return freed;
@@ -316,6 +323,12 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted) {
     in_use.insert(c.config.image_id);
     in_use.insert(c.config.volume_images.begin(), c.config.volume_images.end());
   }
+  for (const PodPtr& pod : also_used_by) {
+    for (const auto list : container_status_lists(pod->status())) {
+      for (const auto container : list) in_use.insert(container.image_id());  // or a digest
+    }
+  }
+  const auto is_used = [&](const std::string& name) { return in_use.contains(name); };
   // Containers on the other nodes of a local cluster may use this node's imported images.
   const bool shares_imports = options_.node_labels.contains(wellknown::kLocalCluster);
   const auto known = std::exchange(image_records_, {});
@@ -323,7 +336,7 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted) {
   for (const runtime::Image& image : *images) {
     ImageRecord& record = image_records_[image.id];
     record = known.contains(image.id) ? known.at(image.id) : ImageRecord{now};
-    if (in_use.contains(image.id)) record.last_used = now;
+    if (is_used(image.id) || std::ranges::any_of(image.digests, is_used)) record.last_used = now;
     if (record.last_used == now || now - record.first_seen < kImageMinimumGcAge) continue;
     // Keep imported images, which cannot be pulled again, for as long as they have a name.
     if (image.pinned || !(runtime::is_pulled(image) || (image.replaced && !shares_imports)))

@@ -18,10 +18,11 @@ namespace skiff::kubelet {
 class EvictionManager {
  public:
   using Workers = std::function<PodWorkers()>;
-  // All references outlive this.
+  using Pods = std::function<std::vector<PodPtr>()>;
+  // All references outlive this. `finished_pods` have no worker, and only logs on the disk.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
-                  PressureSet& pressures, Workers workers)
+                  PressureSet& pressures, Workers workers, Pods finished_pods)
       : env_(env),
         options_(options),
         runtime_(runtime),
@@ -29,7 +30,8 @@ class EvictionManager {
         local_volumes_(local_volumes),
         node_(node),
         pressures_(pressures),
-        workers_(std::move(workers)) {}
+        workers_(std::move(workers)),
+        finished_pods_(std::move(finished_pods)) {}
 
   // Parses the thresholds in the options. Call before run().
   Result<void> load_thresholds();
@@ -52,8 +54,8 @@ class EvictionManager {
   Task<void> wait_for_disk_check();
   // Frees what the thresholds of image garbage collection ask for. Returns the signals afterwards.
   Task<Signals> collect_garbage();
-  // Removes the containers of ended pods and up to `image_bytes` of unused images. Returns whether
-  // that was enough.
+  // Removes the containers and logs of ended pods, and up to `image_bytes` of unused images.
+  // Returns whether that was enough.
   Task<bool> reclaim_disk(std::uint64_t image_bytes);
   std::vector<ThresholdBreach> all_breaches(const Signals& signals) const;
   Task<void> report_conditions(const std::vector<ThresholdBreach>& found);
@@ -67,8 +69,8 @@ class EvictionManager {
   // Evicts pods that exceed their storage limits. Returns whether there were any.
   Task<bool> enforce_storage_limits();
   // Notes new images, and removes unused ones, least recently used first, until `wanted` bytes are
-  // freed. Returns how many were.
-  Task<std::uint64_t> free_images(std::uint64_t wanted);
+  // freed. Returns how many were. The images in the statuses of `also_used_by` count as used.
+  Task<std::uint64_t> free_images(std::uint64_t wanted, std::vector<PodPtr> also_used_by = {});
 
   Env env_;
   const Options& options_;
@@ -78,6 +80,7 @@ class EvictionManager {
   NodeReporter& node_;
   PressureSet& pressures_;
   Workers workers_;
+  Pods finished_pods_;
   std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;
   std::map<std::string, TimePoint> soft_met_since_;  // soft thresholds by signal: since when

@@ -201,11 +201,17 @@ Task<bool> PodSandbox::stop() {
   co_return detached.has_value() && stopped.has_value();
 }
 
-Task<void> PodSandbox::remove_with_containers() {
+Task<bool> PodSandbox::remove_with_containers() {
   std::vector<std::string> all = retired_;
   if (exists()) all.push_back(id_);
-  // After the worker has ended, the kubelet retries the removal of any that are left.
-  for (const std::string& id : all) (void)co_await ctx_.runtime.remove_sandbox(id);
+  bool removed_all = true;
+  for (const std::string& id : all) {
+    const Result<void> removed = co_await ctx_.runtime.remove_sandbox(id);
+    if (removed) continue;
+    pod_.log_warning("failed to remove sandbox", removed.error());
+    removed_all = false;
+  }
+  co_return removed_all;
 }
 
 }  // namespace skiff::kubelet

@@ -37,8 +37,8 @@ class PodSandbox {
   Task<Result<void>> retire(const ContainerRecords* containers);
   // The same for a pod that has ended; the sandbox stays current. Returns false after a failure.
   Task<bool> stop();
-  // Removes all sandboxes of the pod, with their containers.
-  Task<void> remove_with_containers();
+  // Removes all sandboxes of the pod, with their containers. Returns false if any is left.
+  Task<bool> remove_with_containers();
 
  private:
   Task<Result<runtime::SandboxConfig>> make_config();

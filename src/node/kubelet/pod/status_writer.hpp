@@ -19,6 +19,8 @@ class StatusWriter {
   // Writes the last status of a deleted pod and removes the pod from the API, in one batch.
   Task<Result<void>> finish(PodPtr pod, std::optional<StatusPatch> status);
   void forget(const std::string& uid);
+  // Like forget(), but a queued status is still written.
+  void forget_written(const std::string& uid) { last_.erase(uid); }
 
   // Statuses of static pods, which do not exist in the API, are passed to `callback` instead.
   using StaticCallback = std::function<void(corev1::Pod pod, StatusPatch status)>;

@@ -77,6 +77,19 @@ Task<TimePoint> PodWorker::sync_clean_up() {
   co_return cleaned_up_ ? TimePoint::max() : ctx_.env.clock->now() + 10s;
 }
 
+// The status in the API has all that the runtime knows about the containers. A static pod's status
+// is not stored.
+Task<TimePoint> PodWorker::sync_finish() {
+  const std::string uid = pod_->uid();
+  const TimePoint retry = co_await sync_clean_up();
+  if (!cleaned_up_ || is_static_uid(uid)) co_return retry;
+  if (!co_await sandbox_.remove_with_containers()) co_return ctx_.env.clock->now() + 10s;
+  ctx_.puller.forget(uid);
+  ctx_.statuses.forget_written(uid);
+  finished_ = remains_ != Remains::discarding;  // which has requested another sync
+  co_return TimePoint::max();
+}
+
 Task<bool> PodWorker::clean_up() {
   co_await volumes_.stop_refresh();
   const bool stopped = co_await sandbox_.stop();
@@ -115,7 +128,7 @@ Task<void> PodWorker::remove_from_node() {
     if (clock.now() >= give_up && !has_claims && !ctx_.volumes.has_csi_volumes(uid)) break;
     co_await clock.sleep_for(1s);
   }
-  co_await sandbox_.remove_with_containers();
+  co_await sandbox_.remove_with_containers();  // the kubelet retries after the worker has ended
   co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid] {
     remove_pod_logs(root, [&](const std::string& other) { return other == uid; });
     (void)remove_terminal_state(root, uid);  // the kubelet retries after the worker has ended

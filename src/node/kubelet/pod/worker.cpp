@@ -90,7 +90,8 @@ bool PodWorker::active() const {
 }
 
 void PodWorker::discard_containers() {
-  if (!cleaned_up_ || !pod_.lifecycle().final_status() || remains_ != Remains::kept) return;
+  if (!cleaned_up_ || finished_ || !pod_.lifecycle().final_status() || remains_ != Remains::kept)
+    return;
   remains_ = Remains::discarding;
   request_sync();
 }
@@ -164,6 +165,7 @@ Task<void> PodWorker::manage() {
       pod_.event("Warning", "FailedSync", error.message);
       next = env.clock->now() + set_up_retry_delay(failures++);
     }
+    if (finished_) co_return;
     co_await trigger.wait(next);
   }
   if (pod_.suspended()) {
@@ -185,7 +187,7 @@ Task<TimePoint> PodWorker::sync() {
       co_await containers_.read_termination_messages();
       if (!pod_.removed()) ctx_.statuses.set(pod_.ptr(), status(true));
     }
-    co_return co_await sync_clean_up();
+    co_return co_await sync_finish();
   }
   PodLifecycle& lifecycle = pod_.lifecycle();
   if (lifecycle.state() == State::awaiting_admission) {

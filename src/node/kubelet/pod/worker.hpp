@@ -21,9 +21,15 @@ class PodWorker {
   // Takes over a sandbox, with its containers, that an earlier kubelet left. Call before run().
   void adopt(const runtime::SandboxStatus& sandbox,
              const std::vector<runtime::ContainerStatus>& containers);
-  // Returns when nothing of the pod is left on the node. If it is cancelled, containers keep
-  // running.
+  // Returns when nothing of the pod is left on the node, or when it is finished(). If it is
+  // cancelled, containers keep running.
   Task<void> run();
+  // Whether the pod was terminal in the API, and has only its logs and its terminal state left on
+  // the node. The worker then ignores updates, and the pod's deletion needs a new one. Never true
+  // of a static pod.
+  bool finished() const noexcept { return finished_; }
+  // Whether update() has reported the pod's removal from the API.
+  bool removed() const noexcept { return pod_.removed(); }
 
   // Takes the newest version of the pod; null if it was removed from the API.
   void update(PodPtr pod);
@@ -99,6 +105,8 @@ class PodWorker {
   Task<bool> clean_up();
   // Calls clean_up() unless it has succeeded before. Returns when to retry.
   Task<TimePoint> sync_clean_up();
+  // The same for a pod that is terminal in the API, which then becomes finished().
+  Task<TimePoint> sync_finish();
   Task<bool> unprepare_claims();
 
   const Context& ctx_;
@@ -119,6 +127,7 @@ class PodWorker {
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
   // Not a State: a pod that another client made terminal in the API is cleaned up in any state.
   bool cleaned_up_ = false;
+  bool finished_ = false;
   enum class Remains : std::uint8_t { kept, discarding, discarded };
   Remains remains_ = Remains::kept;  // the containers and logs, after the pod has ended
 };

@@ -1,5 +1,7 @@
 #include "server/node_api.hpp"
 
+#include <unistd.h>
+
 #include "images/image_api.hpp"
 #include "server/node_logs.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -7,6 +9,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/http/query_flag.hpp"
+#include "spec/container_config.hpp"
 #include "stats/stats.hpp"
 #include "volumes/released_volumes.hpp"
 
@@ -54,6 +57,27 @@ std::string without_control_plane(std::string_view exposition) {
   return out;
 }
 
+// Like PodWorker::logged_instance(), for a terminal pod whose containers have been removed.
+Task<std::optional<runtime::ContainerStatus>> logged_instance_in_status(
+    Env env, std::string log_dir, PodPtr pod, std::string container, bool previous) {
+  if (!find_container(*pod, container).is_set()) co_return std::nullopt;
+  const std::string directory = log_dir + "/" + log_directory_name(*pod);
+  const bool has_logs =
+      co_await env.blocking->run([&] { return ::access(directory.c_str(), F_OK) == 0; });
+  if (!has_logs) co_return std::nullopt;
+  for (const auto list : container_status_lists(pod->status())) {
+    const auto reported = find_named(list, container);
+    const std::string last(runtime_container_id(reported.last_state().terminated().container_id()));
+    for (runtime::ContainerStatus& instance : reported_instances(reported, env.clock->wall())) {
+      if (previous && instance.id != last) continue;
+      const int attempt = static_cast<int>(instance.config.attempt);
+      instance.log_path = directory + "/" + container_log_name(container, attempt);
+      co_return std::move(instance);
+    }
+  }
+  co_return std::nullopt;
+}
+
 // Why a container has no log.
 std::string missing_log_message(corev1::Pod pod, const std::string& container, bool previous) {
   const std::string subject = fmt::format(R"(container "{}" in pod "{}")", container, pod.name());
@@ -87,8 +111,8 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
 }
 
 NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-                 runtime::ImageService& images, VolumeManager& volumes,
-                 NodeStreams::FindWorker find, ListPods list)
+                 runtime::ImageService& images, VolumeManager& volumes, NodeStreams::FindPod find,
+                 ListPods list)
     : env_(env),
       options_(options),
       auth_(env, client, options),
@@ -198,7 +222,7 @@ Task<http::Response> NodeApi::metrics(std::string path) {
 std::string NodeApi::probe_metrics() const {
   Exposition out;
   for (const PodPtr& pod : list_()) {
-    const PodWorker* worker = find_(pod->ns(), pod->name());
+    const PodWorker* worker = find_(pod->ns(), pod->name()).worker;
     if (worker == nullptr) continue;
     for (const auto& [key, count] : worker->prober().counts()) {
       const auto& [container, type, succeeded] = key;
@@ -243,17 +267,21 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   const std::string& ns = parts[1];
   const std::string& name = parts[2];
   const std::string& container = parts[3];
-  PodWorker* worker = find_(ns, name);
-  if (worker == nullptr) {
+  const FoundPod found = find_(ns, name);
+  if (!found.pod) {
     exchange.respond(
         http::Response::text(404, "pod \"" + name + "\" not found in namespace \"" + ns + "\""));
     co_return;
   }
   const bool previous = http::is_on(request.query, "previous");
-  const auto status = worker->logged_instance(container, previous);
+  auto status = found.worker ? found.worker->logged_instance(container, previous) : std::nullopt;
+  if (!status && api::is_pod_terminal(*found.pod)) {
+    status =
+        co_await logged_instance_in_status(env_, options_.log_dir, found.pod, container, previous);
+  }
   if (!status) {
     exchange.respond(
-        http::Response::text(400, missing_log_message(*worker->pod(), container, previous)));
+        http::Response::text(400, missing_log_message(*found.pod, container, previous)));
     co_return;
   }
   http::Response head = http::Response::make(200, "text/plain", {});

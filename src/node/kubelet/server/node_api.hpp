@@ -19,7 +19,7 @@ class NodeApi final : public http::Handler {
  public:
   using ListPods = std::function<std::vector<PodPtr>()>;
   NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-          runtime::ImageService& images, VolumeManager& volumes, NodeStreams::FindWorker find,
+          runtime::ImageService& images, VolumeManager& volumes, NodeStreams::FindPod find,
           ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
@@ -43,7 +43,7 @@ class NodeApi final : public http::Handler {
   KubeletAuth auth_;
   runtime::Runtime& runtime_;
   runtime::ImageService& images_;
-  NodeStreams::FindWorker find_;
+  NodeStreams::FindPod find_;
   ListPods list_;
   StatsProvider stats_;
   IsolatedCalls storage_{env_};

@@ -141,7 +141,7 @@ bool is_stream_path(std::string_view path) {
          path.starts_with("/portForward/");
 }
 
-NodeStreams::NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find)
+NodeStreams::NodeStreams(Env env, runtime::Runtime& runtime, FindPod find)
     : env_(env), runtime_(runtime), find_(std::move(find)) {
   // A write to a process that has exited must fail with EPIPE instead of killing this process.
   std::signal(SIGPIPE, SIG_IGN);
@@ -155,12 +155,13 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
   }
   std::optional<Result<void>> done = Error{Code::not_found, "pod does not exist"};
   StreamQuota quota(env_.executor, memory_, path[1]);
-  if (PodWorker* worker = find_(path[1], path[2])) {
-    const std::string uid = worker->pod()->uid();
+  if (const FoundPod found = find_(path[1], path[2]); found.pod) {
+    const std::string uid = found.pod->uid();
     if (forwards) {
       done = co_await race_for(forward(std::move(request), exchange, &quota, uid),
                                quota.revoke_when_cancelled());
-    } else if (const auto container = worker->instance(path[3])) {
+    } else if (const auto container =
+                   found.worker ? found.worker->instance(path[3]) : std::nullopt) {
       const std::string id = container->id;
       done = co_await race_for(
           command(std::move(request), exchange, &quota, id, path.front() == "exec"),

@@ -17,11 +17,17 @@ namespace skiff::kubelet {
 
 bool is_stream_path(std::string_view path);
 
+// Valid until the next co_await.
+struct FoundPod {
+  PodPtr pod;                   // null if the node does not have it
+  PodWorker* worker = nullptr;  // null also if the pod is finished
+};
+
 class NodeStreams {
  public:
-  using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
+  using FindPod = std::function<FoundPod(const std::string& ns, const std::string& name)>;
   // Ignores SIGPIPE process-wide.
-  NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
+  NodeStreams(Env env, runtime::Runtime& runtime, FindPod find);
 
   // Answers a request for one of these paths.
   Task<void> handle(http::Request request, http::Exchange* exchange);
@@ -34,7 +40,7 @@ class NodeStreams {
 
   Env env_;
   runtime::Runtime& runtime_;
-  FindWorker find_;
+  FindPod find_;
   Shares memory_{0, Shares::WhenLargest::refuse};  // StreamQuota sets its capacity
 };
 

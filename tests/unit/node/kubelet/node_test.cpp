@@ -83,8 +83,16 @@ struct WholeNode : Node {
   SpareImages spare;
   NodeReporter reporter{loop.env, api, runtime, spare, events, options};
   LocalVolumes local_volumes{loop.env, api, options};
-  EvictionManager eviction{loop.env,      options,  runtime,   spare,
-                           local_volumes, reporter, pressures, [this] { return all; }};
+  std::vector<PodPtr> finished;
+  EvictionManager eviction{loop.env,
+                           options,
+                           runtime,
+                           spare,
+                           local_volumes,
+                           reporter,
+                           pressures,
+                           [this] { return all; },
+                           [this] { return finished; }};
   skiff::test::Tasks more{loop};
 };
 
@@ -256,6 +264,22 @@ TEST_CASE("node: disk pressure removes unused images after their minimum age") {
   CHECK(node.spare.removed == "a");
 }
 
+TEST_CASE("node: the image of a finished pod is removed only under disk pressure") {
+  WholeNode node;
+  node.options.image_gc_high = node.options.image_gc_low = 0;
+  for (const char* id : {"a", "b", "c"}) node.spare.add(id, 1);
+  Value done = pod("{}");
+  done.set("status", yaml("{containerStatuses: [{imageID: a}, {imageID: 'spare@b'}]}"));
+  node.finished.emplace_back(api::Object::make(done));
+  node.evict_at({});
+  node.loop.run(10min);
+  CHECK(node.spare.removed == "c");
+  node.options.eviction_hard = {{"imagefs.available", "1Ei"}};
+  REQUIRE(node.eviction.load_thresholds().has_value());
+  node.loop.run(1min);
+  CHECK(node.spare.all.empty());
+}
+
 TEST_CASE("node: only evictions for disk space wait until the volumes' disks are freed") {
   for (const std::string signal : {"memory.available", "nodefs.available"}) {
     WholeNode node;
@@ -354,12 +378,15 @@ TEST_CASE("node: a missing pull secret is reported although the image is present
   CHECK(node.outcome("web") == "Running");
 }
 
-TEST_CASE("node: disk pressure removes the containers of ended pods") {
+TEST_CASE("node: disk pressure removes the logs of finished pods") {
   WholeNode node(requesting("", "restartPolicy: Never, "));
   node.exit("a", 0);
-  CHECK(node.runtime.containers.size() == 1);
+  REQUIRE(node.worker->finished());
+  CHECK(node.runtime.sandboxes.empty());
+  node.finished.push_back(node.worker->pod());
+  CHECK_FALSE(fs::is_empty(node.options.log_dir));
   node.evict_at({{"nodefs.available", "1Ei"}});
-  CHECK(node.runtime.containers.empty());
+  CHECK(fs::is_empty(node.options.log_dir));
   CHECK(node.outcome("web") == "Succeeded");
   CHECK(node.events_of("EvictionThresholdMet") == 1);
 }

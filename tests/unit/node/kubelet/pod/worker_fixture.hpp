@@ -92,7 +92,14 @@ struct Node {
     tasks.group.spawn("statuses", statuses.run());
     worker = std::make_unique<PodWorker>(context, PodPtr(api.find(kPod)));
     pods.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
-      if (!ended && (now ? now : old)->name() == kPod.name) worker->update(PodPtr(now));
+      if (ended || (now ? now : old)->name() != kPod.name) return;
+      // As the kubelet does, give the deletion of a finished pod to a new worker.
+      if (worker->finished() && (!now || PodPtr(now)->deleting())) {
+        worker = std::make_unique<PodWorker>(context, PodPtr(old));
+        worker->update(PodPtr(now));
+        worker_task.group.spawn("worker", run(this));
+      }
+      worker->update(PodPtr(now));
     });
     pods.start(tasks.group);
     objects.on_change([this](const std::string&) { worker->request_sync(); });
@@ -132,7 +139,7 @@ struct Node {
   }
   static Task<void> run(Node* self) {
     co_await self->worker->run();
-    self->ended = true;
+    self->ended = !self->worker->finished();
   }
   void exit(const std::string& name, int code) {
     runtime.exit(name, code);
