@@ -4,6 +4,7 @@
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "pod_tally.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -11,6 +12,8 @@ namespace {
 
 // A node may be deleted and come back under its name, as on a reinstallation.
 constexpr Duration kNodeGracePeriod = 40s;
+// Of the memory limit. A finished pod needs a small part of that, also with its Job and Events.
+constexpr std::size_t kMemoryPerFinishedPod = 256U << 10U;
 const NamespacedName kFinishedPodsKey{"", "finished pods"};
 
 bool out_of_service(corev1::Node node) {
@@ -46,6 +49,9 @@ class PodGcController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  std::size_t threshold() const {
+    return std::min(limit_, MemoryMonitor::limit() / kMemoryPerFinishedPod);
+  }
   void pod_changed(const PodPtr& previous, const PodPtr& current);
   Task<Result<Outcome>> delete_excess_finished();
   Task<Result<Outcome>> force_delete(PodPtr pod, bool node_is_gone);
@@ -60,8 +66,10 @@ class PodGcController final : public LoopController {
 void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current) {
   if (counts_as_finished(previous)) finished_.erase(finished_pod_rank(*previous));
   if (!current) return;
-  if (counts_as_finished(current)) finished_.insert(finished_pod_rank(*current));
-  if (limit_ > 0 && finished_.size() > limit_) enqueue(kFinishedPodsKey);
+  if (counts_as_finished(current)) {
+    finished_.insert(finished_pod_rank(*current));
+    if (limit_ > 0 && finished_.size() > threshold()) enqueue(kFinishedPodsKey);
+  }
   const auto& node = current->spec().node_name();
   if (node.empty()) {
     if (!current->deleting()) return;
@@ -110,11 +118,12 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gon
   co_return outcome;
 }
 
-// Deletes finished pods until `limit_` are left.
+// Deletes finished pods until threshold() are left.
 Task<Result<Outcome>> PodGcController::delete_excess_finished() {
   Outcome outcome;
   std::vector<PodPtr> finished;
-  for (auto at = finished_.begin(); finished_.size() > limit_ + finished.size();) {
+  const std::size_t kept = threshold();
+  for (auto at = finished_.begin(); finished_.size() > kept + finished.size();) {
     PodPtr pod = pods_.get(std::get<NamespacedName>(*at));
     // The events of a quarantined pod are skipped.
     if (!counts_as_finished(pod)) {

@@ -6,6 +6,7 @@
 #include "objects.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
 
 namespace large_workload_test {
 
@@ -70,6 +71,19 @@ TEST_CASE("PodGC examines only the finished pods that it deletes, the oldest fir
   CHECK_FALSE(c.api.find(pod(limit)));
   CHECK(std::ssize(c.api.all(kPods)) == limit);
   CHECK(test::examined_objects(c.loop, "podgc") == 1);
+}
+
+TEST_CASE("PodGC keeps fewer finished pods with little memory") {
+  const MemoryMonitor memory([] { return std::size_t{16} << 20U; });
+  Cluster c;
+  c.create(resources::kNodes, "metadata: {name: node}");
+  for (int i = 0; i < 70; ++i) {
+    c.create(kPods, fmt::format("{{metadata: {{name: web-{}}}, spec: {{nodeName: node}}}}", i));
+    c.patch(pod(i).sub("status"), "status: {phase: Succeeded}");
+  }
+  const test::Manager manager(c.loop, c.api, {"podgc"});
+  c.loop.run(2s);
+  CHECK(c.api.all(kPods).size() == 64);
 }
 
 TEST_CASE("the PVC binder does not examine bound volumes") {
