@@ -1,12 +1,19 @@
 #include "proxy/access_log.hpp"
 
 #include <fmt/format.h>
-#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+
+#include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::ingress {
 namespace {
 
 constexpr std::size_t kBatchBytes = 16 * 1024;
+constexpr std::size_t kMaxQueuedBytes = 4U << 20U;
 constexpr Duration kMaxDelay = 500ms;
 constexpr std::size_t kMaxLoggedFieldBytes = 2048;
 
@@ -28,15 +35,42 @@ std::string escape_for_log(std::string_view text) {
   return out;
 }
 
+// Belongs to the writing thread, except for the atomic members. That thread also logs the losses,
+// because standard error may be on the same disk.
+struct AccessLog::File {
+  UniqueFd fd;
+  bool failing = false;
+  std::atomic<std::size_t> queued = 0;   // bytes
+  std::atomic<std::size_t> dropped = 0;  // lines that are not reported yet
+
+  void drop(std::string_view lines) {
+    dropped += static_cast<std::size_t>(std::ranges::count(lines, '\n'));
+  }
+
+  void write(std::string_view lines) {
+    const Result<void> written =
+        fd ? files::write_all(fd.get(), lines, "the ingress access log") : Result<void>();
+    if (!written) drop(lines);
+    if (!written && !failing)
+      log::error("ingress", "dropping lines of the access log", {{"error", written.error()}});
+    failing = !written;
+    if ((queued -= lines.size()) > 0 || failing || dropped == 0) return;
+    log::warn("ingress", "the access log is incomplete because its disk was too slow or failed",
+              {{"dropped_lines", dropped.exchange(0)}});
+  }
+};
+
 AccessLog::~AccessLog() { flush(); }
 
-void AccessLog::write_to(int fd) {
+void AccessLog::write_to(int fd, BlockingPool& writer) {
   flush();
-  fd_.reset(fd);
+  if (!file_) file_ = std::make_shared<File>();
+  writer_ = &writer;
+  writer_->post([file = file_, fd] { file->fd.reset(fd); });
 }
 
 void AccessLog::add(const AccessLogEntry& entry) {
-  if (!fd_) return;
+  if (!file_) return;
   const double seconds =
       std::chrono::duration<double>(env_.clock->now() - entry.started_at).count();
   lines_ += fmt::format(
@@ -60,12 +94,13 @@ Task<void> AccessLog::run() {
   }
 }
 
-// Write errors are ignored, so that a full disk does not fail requests.
 void AccessLog::flush() {
-  if (fd_ && !lines_.empty()) {
-    [[maybe_unused]] const ssize_t written = ::write(fd_.get(), lines_.data(), lines_.size());
-  }
-  lines_.clear();
+  if (lines_.empty()) return;
+  std::string lines = std::exchange(lines_, {});
+  if (file_->queued + lines.size() > kMaxQueuedBytes) return file_->drop(lines);
+  file_->queued += lines.size();
+  lines.shrink_to_fit();
+  writer_->post([file = file_, lines = std::move(lines)] { file->write(lines); });
 }
 
 }  // namespace skiff::ingress

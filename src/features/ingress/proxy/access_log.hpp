@@ -1,11 +1,14 @@
 // The ingress access log, in the "combined" format extended with duration in seconds, host, route
 // and endpoint.
+//
+// As with the audit log, another thread writes the lines. If the disk stalls or is full, requests
+// are not affected: lines are dropped, and their number is logged once the disk has caught up.
 #pragma once
 
+#include <memory>
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
-#include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::ingress {
 
@@ -24,17 +27,21 @@ class AccessLog {
   explicit AccessLog(Env env) : env_(env), has_lines_(env.executor) {}
   ~AccessLog();
 
-  // Takes ownership of `fd`. With -1, nothing is written.
-  void write_to(int fd);
+  // Takes ownership of `fd`. With -1, nothing is written. `writer` has one thread, and outlives
+  // *this.
+  void write_to(int fd, BlockingPool& writer);
   void add(const AccessLogEntry& entry);
-  // Writes the buffered lines.
+  // Passes the buffered lines to the writer.
   void flush();
   // Flushes lines after a short delay. Runs until cancelled.
   Task<void> run();
 
  private:
+  struct File;
+
   Env env_;
-  UniqueFd fd_;
+  BlockingPool* writer_ = nullptr;
+  std::shared_ptr<File> file_;  // null until the first write_to()
   std::string lines_;
   Signal has_lines_;
 };

@@ -27,9 +27,11 @@ constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
 class Proxy {
  public:
-  Proxy(asio::io_context& io, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels)
-      // No threads: nothing here has to wait for a disk.
+  Proxy(asio::io_context& io, BlockingPool& hashing, BlockingPool& matching, BlockingPool& logging,
+        std::size_t tunnels)
+      // No threads: only the access log has to wait for a disk.
       : blocking_(0),
+        logging_(logging),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         node_(env_.executor, STDIN_FILENO),
         tasks_(env_.executor),
@@ -87,7 +89,7 @@ class Proxy {
     } else if (v.close) {
       close_port(*v.close);
     } else if (v.log) {
-      forwarder_.log().write_to(frame.fd);
+      forwarder_.log().write_to(frame.fd, logging_);
     }
   }
 
@@ -139,6 +141,7 @@ class Proxy {
   SystemRandom random_;
   metrics::Registry metrics_;
   BlockingPool blocking_;
+  BlockingPool& logging_;
   Env env_;
   FrameSocket node_;
   TaskGroup tasks_;
@@ -166,10 +169,12 @@ int proxy_main() {
   // The sandbox allows no files to be opened, so the limit is read once.
   MemoryMonitor memory([limit = sys::MemoryLimitReader()()] { return limit; });
   const std::size_t tunnels = tunnel_slots();
-  std::optional<BlockingPool> hashing, matching;  // for passwords and regular expressions
+  // For passwords, regular expressions and the access log.
+  std::optional<BlockingPool> hashing, matching, logging;
   const auto start_threads = [&] {
     start_thread(hashing);
     start_thread(matching);
+    start_thread(logging);
   };
   if (const auto sandboxed = enter_sandbox(start_threads); !sandboxed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
@@ -177,7 +182,7 @@ int proxy_main() {
     return 1;
   }
   asio::io_context io(1);
-  Proxy proxy(io, *hashing, *matching, tunnels);
+  Proxy proxy(io, *hashing, *matching, *logging, tunnels);
   run_to_completion(io, proxy.run());
   return 0;
 }
