@@ -18,6 +18,9 @@ namespace {
 constexpr Duration kCheckInterval = 10s;  // between requests for the cluster's time and CA
 constexpr Duration kRetryInterval = 2s;   // between readiness probes, and while no server responds
 constexpr Duration kResponseTimeout = 3s;
+constexpr std::size_t kMaxFormerServers = 4;  // each can delay a failover by kResponseTimeout
+// In the file. Earlier releases ignore such a line, because it is not a URL.
+constexpr std::string_view kFormerPrefix = "former ";
 
 // Receives the EndpointSlice of the Service `kubernetes`.
 class ServerSliceSink final : public client::WatchSink {
@@ -60,14 +63,27 @@ ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> giv
       file_(std::move(file)),
       current_(given_.front()),
       list_changed_(env.executor) {
-  merge(split_nonempty<std::string>(files::read_or_empty(file_), "\n"));
+  const auto lines = split_nonempty<std::string>(files::read_or_empty(file_), "\n");
+  for (const std::string& line : lines) {
+    if (line.starts_with(kFormerPrefix)) former_.push_back(line.substr(kFormerPrefix.size()));
+  }
+  merge(lines);
 }
 
 void ServerList::merge(const std::vector<std::string>& listed) {
+  former_.insert(former_.begin(), all_.begin(), all_.end());
   all_ = given_;
   for (const std::string& url : listed) {
     if (!contains(all_, url) && http::Url::parse(url)) all_.push_back(url);
   }
+  std::erase_if(former_, [this](const std::string& url) { return contains(all_, url); });
+  if (former_.size() > kMaxFormerServers) former_.resize(kMaxFormerServers);
+}
+
+std::vector<std::string> ServerList::all_and_former() const {
+  std::vector<std::string> out = all_;
+  out.insert(out.end(), former_.begin(), former_.end());
+  return out;
 }
 
 void ServerList::demote_current() {
@@ -92,13 +108,14 @@ Task<Result<joining::ServerInfo>> ServerList::handshake(std::string cluster_id,
                                                         daemon::JoinWait* wait) {
   bool warned = false;
   for (;;) {
-    for (const std::string& url : std::vector<std::string>(all_)) {
+    for (const std::string& url : all_and_former()) {
       auto server_info = co_await joining::request_ca(env_, url, cluster_id);
       if (server_info) {
         current_ = url;
         sync_clock(*server_info);
         co_return server_info;
       }
+      if (contains(former_, url)) continue;  // its address may belong to another cluster by now
       if (!is_transient(server_info.error())) co_return server_info;
       if (wait != nullptr) wait->report_unreachable(url, server_info.error());
       if (!warned) log::warn("agent", "waiting for the server", {{"error", server_info.error()}});
@@ -134,7 +151,7 @@ Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::s
 }
 
 Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
-  for (const std::string& url : std::vector<std::string>(all_)) {
+  for (const std::string& url : all_and_former()) {
     if (url == current_) continue;
     if (!co_await check(http, url, cluster_id)) continue;
     switch_to(url);
@@ -192,6 +209,7 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   list_changed_.notify_all();
   std::string text;
   for (const std::string& url : listed) text += url + "\n";
+  for (const std::string& url : former_) text += fmt::format("{}{}\n", kFormerPrefix, url);
   const Result<void> written = co_await env_.blocking->run(
       [file = file_, text] { return files::write_private(file, text); });
   if (!written) log::warn("agent", "failed to save the server list", {{"error", written.error()}});

@@ -2,7 +2,8 @@
 //
 // The server list consists of --server and the endpoints of the Service `kubernetes`, cached in
 // DATA_DIR/servers. If the current server is not ready, the agent switches to one that is. If none
-// is, it uses any that responds.
+// is, it uses any that responds. Servers that have left the endpoints are the last resort: one of
+// them may have been down, and is now the only survivor.
 //
 // A board without a battery boots in 1970, which would break certificate validation and the node's
 // timestamps. The cluster's time is therefore used while the local clock is off by more than
@@ -65,11 +66,13 @@ class ServerList {
   Task<void> adopt_list(std::vector<std::string> listed);
   void sync_clock(const joining::ServerInfo& server_info);
   void merge(const std::vector<std::string>& listed);
+  std::vector<std::string> all_and_former() const;
 
   Env env_;
   OffsetClock& clock_;
   std::vector<std::string> given_;
-  std::vector<std::string> all_;  // the given ones first
+  std::vector<std::string> all_;     // the given ones first
+  std::vector<std::string> former_;  // no longer in `all_`, the most recent first
   std::string file_;
   std::string current_;
   std::string served_ca_pem_;  // from the latest verified response

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/codec.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/http/server.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/joining/tunnel_client.hpp"
@@ -144,6 +146,47 @@ TEST_CASE("an agent fails over to another server and updates its server list") {
   fixture.run(test());
   const ServerList again(fixture.agent, fixture.clock, {Fixture::url(*first)}, file);
   CHECK(again.all() == std::vector<std::string>{Fixture::url(*first), Fixture::url(*second)});
+}
+
+TEST_CASE("an agent finds a survivor that had left the endpoints, also after a restart") {
+  Fixture fixture;
+  const auto first = fixture.serve();
+  const auto survivor = fixture.serve();
+  const std::vector<std::string> given{Fixture::url(*first)};
+  const std::string file = fixture.directory.path + "/servers", there = Fixture::url(*survivor);
+  REQUIRE(ok(files::write_private(file, there + "\n")));
+  test::FakeClient client(fixture.cluster);
+  const std::string slice = fmt::format(
+      "{{metadata: {{name: kubernetes}}, endpoints: [{{addresses: [127.0.0.1]}}], "
+      "ports: [{{port: {}}}]}}",
+      first->port());
+  REQUIRE(ok(client.create_now(client::resources::kEndpointSlices.in("default"),
+                               api::parse_yaml(slice).value())));
+  ServerList servers(fixture.agent, fixture.clock, given, file);
+  Signal happened(fixture.io.get_executor());
+  bool saved = false;
+  ServerList::Callbacks callbacks;
+  callbacks.server_changed = [&] { happened.notify_all(); };
+  callbacks.list_changed = [&] {
+    saved = true;
+    happened.notify_all();
+  };
+  auto test = [&]() -> Task<void> {
+    TaskGroup following(fixture.io.get_executor());
+    following.spawn("follow", servers.follow(fixture.ca, &client, callbacks));
+    while (!saved) co_await happened.wait();
+    CHECK(servers.current() == given[0]);
+    co_await first->stop(Duration::zero());
+    while (servers.current() != there) co_await happened.wait();
+    co_await following.cancel_and_join();
+    ServerList restarted(fixture.agent, fixture.clock, given, file);
+    CHECK(restarted.all() == given);
+    const auto found = co_await restarted.handshake(fixture.authority.certificate().fingerprint());
+    CHECK(found.has_value());
+    CHECK(restarted.current() == there);
+    co_await survivor->stop(Duration::zero());
+  };
+  fixture.run(test());
 }
 
 TEST_CASE("an agent whose server failed its join tries another one") {
