@@ -17,6 +17,8 @@ using store::SnapshotInfo;
 
 constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetryDelay = 10min;
+// Not zero, or a few quick restarts would displace all older snapshots.
+constexpr Duration kDelayIfAgeUnknown = 5min;
 constexpr int kBarrierRetries = 30;
 constexpr Duration kListingTimeout = 1min;
 
@@ -247,7 +249,8 @@ Task<Duration> SnapshotScheduler::initial_delay() {
   });
   if (files.empty()) co_return Duration::zero();
   last_time_ = SnapshotName::parse(files.back())->time;
-  // A wrong clock must not postpone the snapshot indefinitely.
+  // The clock is wrong, or was. The server may restart before a whole interval has passed.
+  if (last_time_ > env_.clock->wall()) co_return std::min(options_.every, kDelayIfAgeUnknown);
   const Duration age = env_.clock->wall() - last_time_;
   co_return std::clamp(options_.every - age, Duration::zero(), options_.every);
 }

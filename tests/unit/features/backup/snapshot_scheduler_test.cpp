@@ -154,6 +154,27 @@ TEST_CASE("the snapshot schedule continues after a restart") {
   CHECK(b.kept().size() == 2);
 }
 
+TEST_CASE("a snapshot from the future does not stop those of a server that restarts often") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  const auto run_for = [&](Duration uptime) {
+    b.put("/" + b.random.uuid());
+    SnapshotScheduler scheduler(b.env, b.options(24h, 5), b.saving(),
+                                [&] { return b.store->revision(); });
+    TaskGroup running(b.io.get_executor());
+    running.spawn("snapshots", scheduler.run());
+    b.advance(uptime);
+    running.cancel();
+    b.advance(1s);
+    return b.kept().size();
+  };
+  b.clock.jump_wall(1000h);
+  REQUIRE(run_for(1min) == 1);
+  b.clock.jump_wall(-1000h);
+  CHECK(run_for(1min) == 1);
+  CHECK(run_for(8h) == 2);
+}
+
 TEST_CASE("the schedule and the order of snapshots survive clock steps") {
   Fixture b;
   b.open(store::make_memory_log());
