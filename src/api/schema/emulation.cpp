@@ -168,7 +168,11 @@ struct UnsupportedFields::State {
 UnsupportedFields::UnsupportedFields(const Emulation& target) {
   std::map<std::string_view, const Type*> target_types;
   for (const Type* type : tables::of(target.release).types) target_types.emplace(type->name, type);
-  const auto is_enabled = [&](std::string_view gate) { return is_enabled_in(target, gate); };
+  // What belongs to a gate that is disabled already has no effect now, and stays stored.
+  const auto is_enabled = [&](std::string_view gate) {
+    const bool in_target = known_gate(gate).defaults[index_of(target.release)] != '.';
+    return is_enabled_in(target, gate) || (in_target && !feature_enabled(gate));
+  };
   const auto exists = [&](const Type& type, const Field& field) {
     const auto same = target_types.find(type.name);
     return same == target_types.end() || same->second->field(field.name) != nullptr;

@@ -51,6 +51,19 @@ def test_cluster_keeps_its_version_and_moves_by_one(cluster):
     assert minor_of(a.restart(*at(35))) == 35
 
 
+def test_a_default_of_a_newer_version_does_not_prevent_later_moves_down():
+    a, sets = Cluster(*NO_NODE, servers="a")["a"], "/apis/apps/v1/namespaces/default/statefulsets"
+    a.start(*at(37))
+    labels = {"app": "s"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    create_eventually(
+        a, sets, named("s", spec={"replicas": 0, "selector": {"matchLabels": labels}, "template": template})
+    )
+    for minor in 36, 35:
+        assert minor_of(a.restart(*at(minor))) == minor
+        assert '"maxUnavailable":1' in a.api.text(sets + "/s")
+
+
 def join_at_the_clusters_version(cluster):
     a, b, agent = cluster
     a.restart("--cluster-init")
