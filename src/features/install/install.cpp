@@ -8,6 +8,7 @@
 #include "commands.hpp"
 #include "hardened.hpp"
 #include "host_root.hpp"
+#include "restart_guard.hpp"
 #include "service_manager.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -257,7 +258,8 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   const bool keep_if_live = requested.has_server() && !scope.state &&
                             fs::equivalent(kOwnProgram, previous_program(path), ec);
   Upgrade upgrade(data_dir, path);
-  Result<void> begun = service->stop();
+  RestartGuard guard(*service);
+  Result<void> begun = guard.stop();
   if (begun) begun = upgrade.begin(scope);
   if (!begun) {
     // On a full disk, for example. The service must not stay stopped.
@@ -282,7 +284,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
           "continue with the next server; otherwise see skiff status");
     }
   }
-  SKIFF_CO_CHECK(service->stop());
+  SKIFF_CO_CHECK(guard.stop());
   SKIFF_CO_CHECK(upgrade.roll_back());
   const Result<void> restored = co_await start_service(env, service, agent);
   const std::string outcome = restored
@@ -299,7 +301,8 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
     if (service == nullptr) return {};
     return Error{Code::conflict, "another upgrade is in progress"};
   }
-  if (upgrade.pending() && service != nullptr) SKIFF_CHECK(service->stop());
+  std::optional<RestartGuard> guard;
+  if (upgrade.pending() && service != nullptr) SKIFF_CHECK(guard.emplace(*service).stop());
   if (!upgrade.pending()) {
     upgrade.finish();
     return {};

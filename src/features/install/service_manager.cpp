@@ -181,6 +181,9 @@ WantedBy=multi-user.target
   Result<void> stop() override {
     return run(is_hardened() ? "systemctl stop skiff skiff-control-plane" : "systemctl stop skiff");
   }
+  std::string start_command() const override {
+    return is_hardened() ? "systemctl start skiff skiff-control-plane" : "systemctl start skiff";
+  }
   bool active() const override { return try_run("systemctl is-active skiff"); }
   Result<void> remove() override {
     for (const fs::path unit : {kServiceUnit, kControlPlaneUnit}) {
@@ -239,6 +242,7 @@ depend() {
   }
   Result<void> restart() override { return run("rc-service skiff restart"); }
   Result<void> stop() override { return run("rc-service --ifstarted skiff stop"); }
+  std::string start_command() const override { return "rc-service skiff start"; }
   bool active() const override { return try_run("rc-service skiff status"); }
   Result<void> remove() override {
     std::error_code ec;

@@ -47,6 +47,8 @@ class ServiceManager {
   virtual Result<void> remove() = 0;
   // Removes a log that only this service writes.
   virtual void remove_log() {}
+  // A shell command that starts the services that do not run.
+  virtual std::string start_command() const = 0;
   // A shell command that prints the end of the log.
   virtual std::string log_command() const = 0;
 };

@@ -17,6 +17,7 @@ from kubeconfig_agent import kubeconfig
 from machines import INSTALLED, UNIT, systemctl
 from manifests import deployment, manifest
 from node_state import count_groups, group_name, state_dir
+from pods import write_script
 
 pytestmark = pytest.mark.long
 PREVIOUS = INSTALLED + ".previous"
@@ -235,6 +236,25 @@ def test_a_failed_upgrade_is_rolled_back(api, version):
     assert container(api) == before
 
 
+def wait_until_started_again():
+    wait_for("the service", lambda: run("systemctl", "is-active", "skiff", ok=False).returncode == 0)
+
+
+@pytest.mark.parametrize("signal", ["TERM", "KILL"])
+def test_a_killed_installer_does_not_leave_the_service_stopped(home, api, signal):
+    """The signal arrives while the command that stops the service still runs."""
+    before, wrapper = container(api), home / signal / "systemctl"
+    wrapper.parent.mkdir()
+    kill = f"kill -{signal} $(cat {home}/installer); sleep 0.3"
+    write_script(wrapper, f'[ "$1" != stop ] || {{ {kill}; }}; {home}/systemctl "$@" && touch {wrapper}-$1')
+    command = f"echo $$ >installer; PATH={wrapper.parent}:$PATH exec {another_version('killed')} install"
+    assert run("sh", "-c", command, ok=False).returncode < 0
+    wait_for("the stop", (wrapper.parent / "systemctl-stop").exists)
+    wait_until_started_again()
+    check_is_at_newer(api)
+    assert container(api) == before
+
+
 @pytest.mark.full
 @pytest.mark.isolated
 def test_an_interrupted_upgrade_is_rolled_back_at_the_next_start(home, api):
@@ -244,7 +264,7 @@ def test_an_interrupted_upgrade_is_rolled_back_at_the_next_start(home, api):
         if killed_at("rename", broken, "install", "--", "--https-port", "7444", number=renames).returncode == 1:
             break
         print("killed at rename", renames)
-        sh("systemctl restart skiff")
+        wait_until_started_again()
         check_is_at_newer(api)
     assert renames > 8
     check_is_at_newer(api)
