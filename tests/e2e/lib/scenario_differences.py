@@ -113,8 +113,6 @@ def in_lifecycle(difference, steps, recorded, seen):
     waits = awaited(recorded["Processes"])
     in_first_sync = waits and "status.podIP" not in theirs
 
-    # Resources are reported before a container is created.
-    yield container + r"(allocatedR|r)esources\..*", only_ours and status + ".containerID" not in theirs
     # A pod that has ended keeps its address.
     yield r"Pod\.status\.podIP.*", only_ours and has_ended(steps)
     # An unready container stays so while its pod ends.

@@ -15,8 +15,9 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr const char* kCheckpointFile = "/container-statuses.json";
-// Its member beside those of a pod's status: "unhealthy" or "replaced", by the IDs of instances.
-constexpr const char* kRestartsKey = "restarts";
+// Its members beside those of a pod's status.
+constexpr const char* kRestartsKey = "restarts";  // "unhealthy" or "replaced", by instance ID
+constexpr const char* kAllocationKey = "allocation";
 
 // Orders the statuses of one container by age.
 auto progress_of(corev1::ContainerStatus status) {
@@ -191,7 +192,7 @@ Task<void> ContainerRecords::read_termination_messages() {
   }
 }
 
-Task<void> ContainerRecords::restore() {
+Task<Value> ContainerRecords::restore() {
   const Result<Value> checkpoint = co_await ctx_.env.blocking->run(
       [path = pod_directory() + kCheckpointFile] { return api::read_json_file(path); });
   api::Document<corev1::Pod> pod(*pod_);
@@ -219,20 +220,22 @@ Task<void> ContainerRecords::restore() {
       }
     }
   }
-  if (!checkpoint) co_return;
+  if (!checkpoint) co_return Value();
   for (const auto& [name, list] : instances_) {
     const auto& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
     if (!restart.empty())
       mark(name, restart == "replaced" ? Restart::replaced : Restart::unhealthy);
   }
+  co_return Value((*checkpoint)[kAllocationKey]);
 }
 
 Task<void> ContainerRecords::save() {
   Value restarts = Value::object();
-  std::string states;
-  // Only whether a container has completed is worth an fsync. Losing other changes lowers a restart
-  // count.
-  bool durable = false;
+  Allocation allocation = allocation_();
+  std::string states = allocation.json.is_null() ? "" : api::to_json(allocation.json);
+  // Of the containers, only whether one has completed is worth an fsync. Losing other changes
+  // lowers a restart count.
+  bool durable = allocation.durable;
   for (const auto& [name, status] : all_newest()) {
     const bool exited = status.state == runtime::ContainerState::exited;
     states += status.id + (exited ? "-" : "+");
@@ -252,6 +255,7 @@ Task<void> ContainerRecords::save() {
       .set_container_statuses(current->container_statuses())
       .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
   lists.edit().json().set(kRestartsKey, std::move(restarts));
+  lists.edit().json().set(kAllocationKey, std::move(allocation.json));
   const Result<void> written = co_await ctx_.env.blocking->run(
       [directory = pod_directory(), json = api::to_json(lists.json()), durable] {
         return write_checkpoint(directory, json, durable);

@@ -4,7 +4,8 @@
 // Instances that the runtime has no record of, as after a reboot, are restored from the pod's
 // status and from a checkpoint in the pod's directory. So containers keep their restart counts and
 // logs, and completed ones do not run again. The checkpoint covers static pods, and what happened
-// while the API server was unreachable.
+// while the API server was unreachable. It also has the pod's allocation, which 0.1.0 drops when it
+// writes the file, so that none is outdated after a rollback.
 #pragma once
 
 #include <map>
@@ -27,9 +28,18 @@ class ContainerRecords {
     replaced,   // it starts over, like a container that has not run yet
   };
 
-  // `pod_status` computes the status for the checkpoint.
-  ContainerRecords(ManagedPod& pod, std::function<StatusPatch()> pod_status)
-      : pod_(pod), ctx_(pod.context()), pod_status_(std::move(pod_status)) {}
+  struct Allocation {
+    Value json;            // null if there is none to save
+    bool durable = false;  // it must survive a power failure
+  };
+
+  // The functions compute the contents of the checkpoint.
+  ContainerRecords(ManagedPod& pod, std::function<StatusPatch()> pod_status,
+                   std::function<Allocation()> allocation)
+      : pod_(pod),
+        ctx_(pod.context()),
+        pod_status_(std::move(pod_status)),
+        allocation_(std::move(allocation)) {}
 
   // These return copies of the runtime's current state.
   std::optional<runtime::ContainerStatus> newest(const std::string& name) const {
@@ -59,9 +69,11 @@ class ContainerRecords {
   // Reads the termination message of each instance that has exited since the last call.
   Task<void> read_termination_messages();
 
-  // Adds the instances that only the status or the checkpoint knows.
-  Task<void> restore();
-  // Writes the checkpoint if an instance was created, was marked or has exited since the last time.
+  // Adds the instances that only the status or the checkpoint knows. Returns the saved
+  // allocation, or null.
+  Task<Value> restore();
+  // Writes the checkpoint if an instance was created, was marked or has exited since the last time,
+  // or if the allocation has changed.
   Task<void> save();
 
  private:
@@ -79,6 +91,7 @@ class ContainerRecords {
   ManagedPod& pod_;
   const Context& ctx_;
   std::function<StatusPatch()> pod_status_;
+  std::function<Allocation()> allocation_;
   std::map<std::string, std::vector<Instance>> instances_;    // by name; oldest first, not empty
   std::map<std::string, runtime::ContainerStatus> restored_;  // by ID; unknown to the runtime
   std::map<std::string, std::string> termination_messages_;   // by ID

@@ -10,6 +10,11 @@ namespace {
 
 constexpr Duration kResizeRetryDelay = 5s;
 
+// The members of an allocation's checkpoint, which is not an API object.
+constexpr const char* kPodLevelKey = "pod";
+constexpr const char* kByContainerKey = "containers";
+constexpr const char* kResizingKey = "resizing";  // the generation that is being actuated
+
 PodRequirements requirements_in_spec(corev1::PodSpec spec) {
   PodRequirements out;
   if (spec.has_resources()) out.pod.emplace(spec.resources());
@@ -31,27 +36,52 @@ PodPtr with_requirements(corev1::Pod pod, const PodRequirements& requirements) {
   return PodPtr(api::Object::make(std::move(out).release()));
 }
 
-// Recovers the allocated resources from the pod's status after a kubelet restart.
+// A status also has inherited amounts and totals. No resize removes an amount, so those that the
+// spec lacks were never in it.
+Requirements only_in_spec(corev1::ResourceRequirements reported,
+                          corev1::ResourceRequirements spec) {
+  Requirements out = reported.is_set() ? Requirements(reported) : Requirements();
+  for (const auto [name, amount] : reported.requests()) {
+    if (!spec.requests().contains(name)) out.edit().requests().erase(name);
+  }
+  for (const auto [name, amount] : reported.limits()) {
+    if (!spec.limits().contains(name)) out.edit().limits().erase(name);
+  }
+  if (out->requests().empty()) out.edit().clear_requests();
+  if (out->limits().empty()) out.edit().clear_limits();
+  return out;
+}
+
+// The allocation as far as the pod's status shows it. It applies until the checkpoint is read, and
+// to pods without one, such as those of 0.1.0.
 PodRequirements reported_requirements(corev1::Pod pod) {
   PodRequirements out = requirements_in_spec(pod.spec());
   const auto status = pod.status();
-  if (out.pod && status.has_resources()) out.pod.emplace(status.resources());
   for (const auto list : {status.container_statuses(), status.init_container_statuses()}) {
     for (const auto reported : list) {
       const auto it = out.containers.find(reported.name());
       if (it == out.containers.end() || !reported.allocated_resources().is_set()) continue;
+      const Requirements own = only_in_spec(reported.resources(), *it->second);
       const auto resources = it->second.edit().set_requests(reported.allocated_resources());
-      if (const auto limits = reported.resources().limits(); limits.is_set()) {
+      if (const auto limits = own->limits(); limits.is_set()) {
         resources.set_limits(limits);
       } else {
         resources.clear_limits();
       }
     }
   }
-  // A resize that adds pod-level resources may be pending.
-  if (out.pod && status.has_resources() && status.resources() != pod.spec().resources()) {
-    const PodPtr without = with_requirements(pod, {std::nullopt, out.containers});
-    if (total_requirements(*without) == *out.pod) out.pod.reset();
+  if (!out.pod || !status.has_resources() || status.resources() == pod.spec().resources())
+    return out;
+  const auto is_total = [&](const std::optional<Requirements>& pod_level) {
+    const PodPtr with = with_requirements(pod, {pod_level, out.containers});
+    return total_requirements(*with) == Requirements(status.resources());
+  };
+  if (is_total(out.pod)) return out;
+  // The resize that is pending may be one that adds pod-level resources.
+  if (is_total(std::nullopt)) {
+    out.pod.reset();
+  } else {
+    out.pod = only_in_spec(status.resources(), pod.spec().resources());
   }
   return out;
 }
@@ -131,20 +161,53 @@ void PodResize::update(PodPtr desired) {
 
 void PodResize::admit() {
   admitted_ = true;
+  // A resize that does not fit leaves the pod with this.
+  if (!pod_.stopping()) ctx_.allocations.reserve_resources(pod_->uid(), requests_of(*pod_));
   allocate();
+}
+
+ContainerRecords::Allocation PodResize::checkpoint() const {
+  // No resize changes the QoS class.
+  if (!admitted_ || api::qos_class(*pod_) == "BestEffort") return {};
+  Value containers = Value::object();
+  for (const auto& [name, resources] : allocated_->containers)
+    containers.set(name, resources.json());
+  Value out = Value::object();
+  out.set(kByContainerKey, std::move(containers));
+  if (allocated_->pod) out.set(kPodLevelKey, allocated_->pod->json());
+  if (status_.in_progress) out.set(kResizingKey, *status_.in_progress);
+  return {std::move(out), status_.in_progress.has_value()};
+}
+
+void PodResize::restore(const Value& checkpoint) {
+  if (!checkpoint.has(kByContainerKey)) return;
+  allocate();
+  for (auto& [name, resources] : allocated_->containers)
+    resources = Requirements(checkpoint[kByContainerKey][name]);
+  allocated_->pod.reset();
+  if (checkpoint.has(kPodLevelKey)) allocated_->pod.emplace(checkpoint[kPodLevelKey]);
+  if (checkpoint.has(kResizingKey)) resume(checkpoint[kResizingKey].as_int());
+  allocate();
+}
+
+void PodResize::resume(std::int64_t generation) {
+  status_.in_progress = generation;
+  const auto status = desired_->status();
+  if (status.has_resources()) actuated_.pod.emplace(status.resources());
+  for (const auto list : container_status_lists(status)) {
+    for (const auto c : list) {
+      if (!c.has_resources()) continue;
+      const auto spec = find_container(*desired_, c.name()).resources();
+      actuated_.containers.emplace(c.name(), only_in_spec(c.resources(), spec));
+    }
+  }
 }
 
 void PodResize::allocate() {
   if (!allocated_) {
     allocated_ = reported_requirements(*desired_);
     const auto unfinished = api::find_condition(desired_->status(), "PodResizeInProgress");
-    if (unfinished.is_set()) status_.in_progress = unfinished.observed_generation();
-    for (const auto list : container_status_lists(desired_->status())) {
-      for (const auto c : list) {
-        if (unfinished.is_set() && c.has_resources())
-          actuated_.containers.emplace(c.name(), c.resources());
-      }
-    }
+    if (unfinished.is_set()) resume(unfinished.observed_generation());
   }
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
@@ -162,7 +225,7 @@ void PodResize::allocate() {
   if (shortages.empty()) {
     if (resized) {
       // The status shows the previous resources until the cgroups have changed.
-      if (!actuated_.pod) actuated_.pod = allocated_->pod;
+      if (!actuated_.pod) actuated_.pod = total_requirements(*pod_);
       actuated_.containers.insert(allocated_->containers.begin(), allocated_->containers.end());
       allocated_ = std::move(requested);
       status_.in_progress = desired_->generation();
@@ -282,7 +345,7 @@ Task<TimePoint> PodResize::actuate(Observed observed) {
     status_.error.clear();
     if (!*done) co_return TimePoint::max();
     status_.in_progress.reset();
-    if (pod_->spec().has_resources()) actuated_.pod.emplace(pod_->spec().resources());
+    actuated_.pod.reset();
     record_event(*pod_, generation, "ResizeCompleted", "Pod resize completed");
     co_return TimePoint::max();
   }

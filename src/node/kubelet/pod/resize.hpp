@@ -26,6 +26,10 @@ class PodResize {
   void update(PodPtr desired);
   // Reserves the resources of a pod that has passed admission. No resize is allocated before.
   void admit();
+  // What a restarted kubelet needs to tell a resize from the allocation, which the status does not
+  // show in full. Call restore() before admit(); it ignores a null.
+  ContainerRecords::Allocation checkpoint() const;
+  void restore(const Value& checkpoint);
   // Allocates the desired resources if they fit; otherwise the resize is pending. Either way it
   // replaces the ManagedPod's pod.
   void allocate();
@@ -41,6 +45,8 @@ class PodResize {
   const Shortfall& missing() const noexcept { return missing_; }
 
  private:
+  // Continues a resize of an earlier kubelet, from the resources that the status shows.
+  void resume(std::int64_t generation);
   Task<Result<bool>> apply(Observed observed);  // false if a container has to wait
   Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
   Task<Result<void>> update_cgroups(runtime::Resources pod_limits, std::vector<std::string> names);

@@ -94,15 +94,40 @@ void set_volume_mounts(api::Editor<corev1::ContainerStatus> out, corev1::Contain
   }
 }
 
+// What a container's cgroup has from pod-level limits. As upstream, it is added only to the lists
+// that the container has, and not if it is the least that the kernel allows.
+void add_inherited(Requirements& out, const runtime::Resources& cgroup) {
+  const auto lacks = [](api::MapView<Value> amounts, const char* name) {
+    const auto own = api::read_quantity(amounts[name]);
+    return !amounts.empty() && (!own || own->zero());
+  };
+  const auto cpu = [](std::int64_t milli) {
+    return Value(api::Quantity::milli(milli).to_string());
+  };
+  const std::int64_t limit =
+      cgroup.cpu_quota_us * 1000 / std::max<std::int64_t>(1, cgroup.cpu_period_us);
+  const auto request = static_cast<std::int64_t>((cgroup.cpu_shares * 1000 + 1023) / 1024);
+  if (lacks(out->limits(), "cpu") && limit > 10) out.edit().limits().set("cpu", cpu(limit));
+  if (lacks(out->limits(), "memory") && cgroup.memory_limit_bytes > 0) {
+    const auto bytes =
+        api::Quantity::of(cgroup.memory_limit_bytes, api::Quantity::Format::binary_si);
+    out.edit().limits().set("memory", Value(bytes.to_string()));
+  }
+  if (lacks(out->requests(), "cpu") && request > 2) out.edit().requests().set("cpu", cpu(request));
+}
+
 // The allocated resources and, while the container runs, the actuated ones (KEP-1287).
 void set_resources(api::Editor<corev1::ContainerStatus> out, corev1::Container container,
-                   bool running, const StatusInput& in) {
+                   const ContainerStatus& s, const StatusInput& in) {
+  const bool running = s.state == ContainerState::running;
   const auto allocated = container.resources();
   if (!allocated.requests().empty()) out.set_allocated_resources(allocated.requests());
   const auto actuated = in.actuated.containers.find(container.name());
-  const auto reported =
+  const auto own =
       running && actuated != in.actuated.containers.end() ? *actuated->second : allocated;
-  out.set_resources(reported.is_set() ? Requirements(reported) : Requirements());
+  Requirements reported = own.is_set() ? Requirements(own) : Requirements();
+  if (running) add_inherited(reported, s.config.resources);
+  out.set_resources(std::move(reported));
 }
 
 void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s) {
@@ -120,7 +145,6 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   // It has completed, and someone has removed it from the runtime.
   if (runs_once && s == nullptr && initialized(pod, in.observed)) std::swap(s, previous);
   const Health health = in.observed.health_of(name);
-  const bool running = s != nullptr && s->state == ContainerState::running;
   const bool exited = s != nullptr && s->state == ContainerState::exited;
 
   out.set_name(name);
@@ -145,9 +169,9 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
         .set_image_id(config.image_digest.empty() ? config.image_id : config.image_digest)
         .set_container_id(api_container_id(*newest));
     if (newest->user_known) set_user(out, *newest);
+    set_resources(out, container, *newest, in);
   }
   if (!ephemeral) out.set_started(health.started);
-  set_resources(out, container, running, in);
   if (const auto devices = in.device_health.find(name);
       devices != in.device_health.end() && api::feature_enabled("ResourceHealthStatus")) {
     out.set_allocated_resources_status(devices->second);
@@ -404,7 +428,8 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
 }
 
 Requirements total_requirements(corev1::Pod pod) {
-  Requirements out;
+  Requirements out =
+      pod.spec().has_resources() ? Requirements(pod.spec().resources()) : Requirements();
   const auto requests = api::pod_requests(pod.json(), {.use_status = false});
   const auto limits = api::pod_limits(pod.json(), {.use_status = false});
   const runtime::Resources cgroup = pod_resources(pod);
@@ -453,11 +478,7 @@ StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
   for (const auto& [name, amount] : api::pod_requests(pod.json(), {.use_status = false})) {
     status.allocated_resources().set(name, Value(amount.to_string()));
   }
-  if (spec.resources().is_set()) {
-    status.set_resources(in.actuated.pod ? **in.actuated.pod : spec.resources());
-  } else if (!in.resize.in_progress) {
-    status.set_resources(total_requirements(pod));
-  }
+  status.set_resources(in.actuated.pod ? *in.actuated.pod : total_requirements(pod));
   return patch;
 }
 

@@ -42,7 +42,8 @@ struct StatusInput {
   std::map<std::string, Waiting> waiting;
   std::map<std::string, int> restarts;
   std::map<std::string, std::string> termination_messages;  // by container ID
-  PodRequirements actuated;  // what the cgroups have; the spec applies to what is absent here
+  // What the cgroups have, for the pod as total_requirements(). The spec applies to what is absent.
+  PodRequirements actuated;
   std::map<std::string, api::Document<api::ListView<corev1::ResourceStatus>>> device_health;
   ResizeStatus resize;
   std::string host_ip, second_host_ip;  // the second: of the other family, or ""
@@ -60,7 +61,7 @@ struct StatusInput {
 // lastTransitionTime of unchanged conditions.
 StatusPatch make_status(corev1::Pod pod, const StatusInput& input);
 
-// The status.resources of a pod without pod-level resources: what its cgroup is set to.
+// The status.resources of a pod: what its cgroup is set to, which includes its overhead.
 Requirements total_requirements(corev1::Pod pod);
 
 // The up to two instances that a container's API status describes, newest first. One that was

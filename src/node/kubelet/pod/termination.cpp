@@ -16,7 +16,8 @@ Task<void> PodWorker::load_checkpoints() {
   } else if (state.error().code != Code::not_found) {
     pod_.log_warning("failed to read the terminal state of a pod", state.error());
   }
-  co_await containers_.restore();
+  const Value allocation = co_await containers_.restore();
+  resize_.restore(allocation);
   if (lifecycle.terminal() || sandbox_.exists() || api::is_pod_terminal(*pod_)) co_return;
   // A pod that a reboot has ended must not go through admission, which could reject it.
   Observed observed = observe();

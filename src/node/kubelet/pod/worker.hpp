@@ -112,7 +112,8 @@ class PodWorker {
   const Context& ctx_;
   ManagedPod pod_;
   Prober prober_;
-  ContainerRecords containers_{pod_, [this] { return status(false); }};
+  ContainerRecords containers_{pod_, [this] { return status(false); },
+                               [this] { return resize_.checkpoint(); }};
   PodSandbox sandbox_{pod_};
   PodVolumes volumes_{pod_, sandbox_};
   ContainerStopper stopper_{pod_, sandbox_, containers_, prober_};

@@ -222,7 +222,6 @@ TEST_CASE("a pod has a status while its postStart hook runs") {
   Node node("{" + app(", lifecycle: {postStart: {sleep: {seconds: 1000}}}") + "}");
   node.start();
   CHECK(node.waiting() == "ContainerCreating");
-  CHECK(node.container().has("resources"));
   node.exit("a", 1);  // ends the sleep
   CHECK(node.runtime.history == History{"run a", "run a"});
 }
