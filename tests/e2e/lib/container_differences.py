@@ -25,8 +25,6 @@ def intended_value(key, theirs, pod):
         return theirs.replace("rw ", "ro ")
     if key == "mount /dev/shm":
         return r"rw nosuid nodev relatime (idmapped )?tmpfs size=65536k"
-    if key == "content /sys/fs/cgroup/cgroup.controllers":
-        return r"cpuset cpu io memory (hugetlb )?pids\|"
     if key.endswith(" pod memory.swap.max"):
         return "0"
     if " resized pod hugetlb" in key and "hugepages-2Mi" in container["resources"]["limits"]:

@@ -88,7 +88,10 @@ Result<void> CgroupsImpl::create(const std::string& group) {
       r = system_.make_directory(part.c_str(), 0755);
       if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + part);
     }
-    if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_in_ancestors(h, target));
+    if (h.unified && !h.controllers.empty()) {
+      SKIFF_CHECK(enable_in_ancestors(h, target));
+      if (layout_.unified()) enable_other_controllers(h, target);
+    }
     if (!h.unified && std::ranges::count(h.controllers, "cpuset") != 0) {
       SKIFF_CHECK(inherit_cpuset(h, target));
     }
@@ -138,6 +141,21 @@ Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::str
     if (r < 0) return errno_error(-r, "failed to enable controllers (" + wanted + ") in " + file);
   }
   return {};
+}
+
+// As runc, so that a container sees them and can use them for cgroups of its own. Service managers
+// do not delegate them, so each may fail.
+void CgroupsImpl::enable_other_controllers(Hierarchy h, const std::string& target) {
+  const auto offered_in = [this](const std::string& directory) {
+    return split_nonempty<std::string>(read_or_empty(directory + "/cgroup.controllers"), " \n");
+  };
+  auto present = offered_in(target);
+  present.insert(present.end(), h.controllers.begin(), h.controllers.end());
+  for (const std::string& controller : offered_in(h.mount_point)) {
+    if (std::ranges::count(present, controller) != 0) continue;
+    h.controllers = {controller};
+    (void)enable_in_ancestors(h, target);
+  }
 }
 
 Result<void> CgroupsImpl::move_to_leaf(const std::string& group) {

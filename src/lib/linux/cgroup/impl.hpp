@@ -31,6 +31,7 @@ class CgroupsImpl final : public Cgroups {
   Result<std::string> read(const std::string& file) const;
   std::string read_or_empty(const std::string& file) const;
   Result<void> enable_in_ancestors(const CgroupLayout::Hierarchy& h, const std::string& target);
+  void enable_other_controllers(CgroupLayout::Hierarchy h, const std::string& target);
   Result<void> inherit_cpuset(const CgroupLayout::Hierarchy& h, const std::string& directory);
   Result<void> move_to_leaf(const std::string& group);
   Result<void> collect_pids(const std::string& directory, std::vector<pid_t>& pids) const;

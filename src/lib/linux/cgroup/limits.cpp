@@ -148,8 +148,7 @@ std::map<std::int64_t, std::int64_t> huge_pages(System& system) {
   return out;
 }
 
-// Huge pages are rare and service managers do not delegate hugetlb, so on cgroup v2 it is enabled
-// on demand, which may fail.
+// Service managers do not delegate hugetlb, so on cgroup v2 it may be impossible to enable it.
 Result<void> CgroupsImpl::set_huge_pages(const std::string& group, const CgroupLimits& limits) {
   auto sizes = huge_pages(system_);
   std::erase_if(sizes, [](const auto& size) { return size.second == 0; });

@@ -275,6 +275,21 @@ TEST_CASE("cgroup v2 limits") {
   CHECK(cgroups.directories("pods/a").front().first.empty());
 }
 
+TEST_CASE("cgroup v2 enables the other controllers as far as it may") {
+  V2 v;
+  v.system.files["/cg/cgroup.controllers"] = "cpu memory hugetlb pids rdma misc\n";
+  v.system.write_errors["/cg/cgroup.subtree_control"] = {0, -EACCES};
+  CgroupsImpl cgroups(v.system, v.layout, "/skiff");
+  REQUIRE(cgroups.create("a").has_value());
+  const auto enabled = [&](const std::string& controller) {
+    return std::ranges::count(v.system.calls,
+                              "write /cg/skiff/cgroup.subtree_control +" + controller);
+  };
+  CHECK(enabled("hugetlb") == 0);
+  CHECK(enabled("rdma") == 1);
+  CHECK(enabled("misc") == 1);
+}
+
 TEST_CASE("processes move to a leaf to satisfy cgroup v2's no-internal-process rule") {
   V2 v;
   v.system.files["/cg/cgroup.procs"] = "1\n77\n";
