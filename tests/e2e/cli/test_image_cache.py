@@ -412,3 +412,24 @@ def test_why_shows_the_progress_of_a_long_pull(user, hub):
     gate.set()
     api.wait_ready("long")
     assert "shows no problem" in user.skiff("why long").stdout
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("cluster", ["one", "two"])
+def test_why_shows_the_progress_of_a_download_that_another_pull_makes(user, hub, cluster):
+    own = hub.push(f"shared-{cluster}", entry("padding", bytes(8 << 20)))
+    hub.registry.push(f"alias-{cluster}", "1", ["sh"], [busybox_rootfs(), own])
+    apis, gate = {name: up(user, name) for name in sorted({"one", cluster})}, hub.stall(own)
+    apis["one"].create(pod("first", f"{OPEN}/shared-{cluster}:1"))
+    wait_for("the download", lambda: hub.downloads(own))
+    apis[cluster].create(pod("second", f"{OPEN}/alias-{cluster}:1"))
+
+    def shows_progress():
+        for claim in (user.clusters / ".image-cache/claims").iterdir():
+            claim.touch()  # the other cluster would soon take over a download that stalls
+        return re.search(r"alias-\w+:1: [3-7].\d of", user.skiff("why second").stdout)
+
+    wait_for("the progress", shows_progress)
+    assert hub.downloads(own) == 1
+    gate.set()
+    apis[cluster].wait_ready("second")

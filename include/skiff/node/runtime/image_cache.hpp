@@ -4,7 +4,7 @@
 //
 //   layers/, checksums/, ingest/   as in a store of its own (images.hpp)
 //   notes/HASH      what a registry or a container engine has supplied
-//   claims/DIGEST   locked by the process that downloads this layer; touched as it progresses
+//   claims/DIGEST   locked by the process that downloads this layer; has its byte count
 //   trash/          what discard_unused() has chosen
 //
 // Any number of processes may use it at once, and may be killed or suspended at any time. All
@@ -50,11 +50,12 @@ class ImageCache {
   // Claims keep two processes from downloading the same layer. `digest` has 64 hexadecimal digits.
   // They require hold().
   struct Claim {
-    UniqueFd fd;           // holds the claim; empty if another process has it
-    std::string progress;  // changes as long as that process gets on
+    UniqueFd fd;              // holds the claim; empty if another process has it
+    std::string progress;     // changes as long as that process gets on
+    std::uint64_t bytes = 0;  // that it has downloaded
   };
   Result<Claim> try_claim(const std::string& digest) const;
-  void report_progress(const std::string& digest) const;
+  void report_progress(const std::string& digest, std::uint64_t bytes) const;
 
   // `used` has the IDs of the layers that any store lists.
   Usage usage(const std::set<std::string>& used) const;

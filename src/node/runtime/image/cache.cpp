@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 
 namespace skiff::runtime {
@@ -112,14 +113,22 @@ Result<ImageCache::Claim> ImageCache::try_claim(const std::string& digest) const
   const std::string path = root_ + "/claims/" + digest;
   UniqueFd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
   if (!fd) return errno_error(errno, "failed to create " + path);
-  if (::flock(fd.get(), LOCK_EX | LOCK_NB) == 0) return Claim{std::move(fd), ""};
+  if (::flock(fd.get(), LOCK_EX | LOCK_NB) == 0) {
+    report_progress(digest, 0);  // replaces the count of an earlier download
+    return Claim{std::move(fd), ""};
+  }
   if (errno != EWOULDBLOCK) return errno_error(errno, "failed to lock " + path);
   const auto [seconds, nanoseconds] = cache_entry(digest, path).last_use;
-  return Claim{UniqueFd(), fmt::format("{}.{}", seconds, nanoseconds)};
+  const Result<std::string> count = files::read(path);
+  return Claim{UniqueFd(), fmt::format("{}.{}", seconds, nanoseconds),
+               count ? parse_integer<std::uint64_t>(trim(*count)).value_or(0) : 0};
 }
 
-void ImageCache::report_progress(const std::string& digest) const {
-  touch_file(root_ + "/claims/" + digest);
+void ImageCache::report_progress(const std::string& digest, std::uint64_t bytes) const {
+  const std::string path = root_ + "/claims/" + digest;
+  const UniqueFd fd(::open(path.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC));
+  // With a fixed width it needs no truncation, during which a reader would find nothing.
+  if (!fd || !files::write_all(fd.get(), fmt::format("{:20}", bytes), path)) touch_file(path);
 }
 
 ImageCache::Usage ImageCache::usage(const std::set<std::string>& used) const {

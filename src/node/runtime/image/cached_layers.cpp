@@ -59,6 +59,7 @@ Task<Result<UniqueFd>> ImageStore::State::claim_download(std::string digest) {
     SKIFF_CO_TRY(ImageCache::Claim claim,
                  co_await env.blocking->run([&] { return disk.cache()->try_claim(digest); }));
     if (std::exchange(progress, claim.progress) != claim.progress) changed = env.clock->now();
+    if (!claim.fd) received[digest] = claim.bytes;
     if (claim.fd || env.clock->now() - changed > kMaxStall) co_return std::move(claim.fd);
   }
 }

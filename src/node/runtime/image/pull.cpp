@@ -23,17 +23,12 @@ namespace {
 // Shared by the tasks that fetch the layers of one pull. Use only on the node's strand.
 struct Fetch {
   explicit Fetch(Executor executor) : progress(std::move(executor)) {}
-  // Records the bytes received for a layer.
-  void record_progress(const std::string& layer, std::uint64_t bytes) {
-    pull->progress.done += bytes - std::exchange(received[layer], bytes);
-  }
 
   std::shared_ptr<ImageStore::State> state;
   std::shared_ptr<ImageStore::State::Pull> pull;
   std::shared_ptr<Repository> repository;
   LayerOrigin origin;
   std::vector<std::pair<Descriptor, std::string>> pending_layers;  // and its diff id
-  std::map<std::string, std::uint64_t> received;                   // bytes, by layer digest
   std::size_t next = 0;
   std::size_t running = 0;  // tasks; each notifies `progress` when it ends
   std::optional<Error> error;
@@ -95,12 +90,12 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     if (early != nullptr && overwrite) early->before_overwrite();
     auto written = co_await fetch->state->env.blocking->run([&] {
       const auto& cache = fetch->state->disk.cache();
-      if (cache) cache->report_progress(sha256_digest_hex(layer.digest));
+      if (cache) cache->report_progress(sha256_digest_hex(layer.digest), downloaded_bytes);
       return write_chunk(path, data, overwrite);
     });
     if (!written) co_return written.error();
     if (early != nullptr) early->after_write();
-    fetch->record_progress(layer.digest, downloaded_bytes);
+    fetch->state->received[sha256_digest_hex(layer.digest)] = downloaded_bytes;
     // Keep the partial download, so that the next attempt can resume it.
     if (read_error) co_return *read_error;
   }
@@ -218,7 +213,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
       // The partial data may be corrupt, so the registry download must not resume from it.
       co_await state.env.blocking->run([path] { return ::unlink(path.c_str()); });
     }
-    fetch->record_progress(layer.digest, 0);
+    state.received.erase(digests.digest);
   }
   // Slow downloads must not take all threads, so only a few are unpacked as they arrive.
   std::optional<EarlyUnpack> early;
@@ -246,10 +241,7 @@ Task<Result<void>> provide_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
   SKIFF_CO_TRY(const UniqueFd claim,
                co_await state.claim_download(sha256_digest_hex(layer.digest)));
   co_await state.adopt_cached({diff_id}, fetch->pull->check, fetch->origin);
-  if (!state.must_fetch(diff_id, fetch->origin)) {
-    fetch->record_progress(layer.digest, layer.size);
-    co_return Result<void>{};
-  }
+  if (!state.must_fetch(diff_id, fetch->origin)) co_return Result<void>{};
   SKIFF_CO_TRY(const NewLayer unpacked, co_await fetch_layer(fetch, layer, diff_id));
   state.record_unpacked(unpacked);
   state.origins[diff_id] = fetch->origin;
@@ -267,6 +259,10 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     const Result<void> got =
         co_await contain(state.env, "runtime", layer.digest, provide_layer(fetch, layer, diff_id));
     if (!got && !fetch->error) fetch->error = annotate(got.error(), "layer " + layer.digest);
+    const std::string digest = sha256_digest_hex(layer.digest);
+    state.received.erase(digest);
+    fetch->pull->awaited.erase(digest);
+    if (got) fetch->pull->progress.done += layer.size;
   }
   --fetch->running;
   fetch->progress.notify_all();
@@ -343,11 +339,13 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   work->repository = repository;
   work->origin = reader();
   pull->progress = {pull->progress.ref};
+  pull->awaited.clear();
   std::set<std::string> seen;
   for (std::size_t i = 0; i < manifest.layers.size(); ++i) {
     const auto& id = diff_ids[i];
     if (!seen.insert(id).second || !is_needed(id)) continue;
     work->pending_layers.emplace_back(manifest.layers[i], id);
+    pull->awaited.insert(sha256_digest_hex(manifest.layers[i].digest));
     pull->progress.total += manifest.layers[i].size;
   }
   const std::size_t workers =
@@ -504,7 +502,12 @@ Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerChec
 
 std::vector<PullProgress> ImageStore::pulls() const {
   std::vector<PullProgress> out;
-  for (const auto& [key, pull] : state_->pulls) out.push_back(pull->progress);
+  for (const auto& [key, pull] : state_->pulls) {
+    PullProgress& progress = out.emplace_back(pull->progress);
+    for (const auto& [digest, bytes] : state_->received) {
+      if (pull->awaited.contains(digest)) progress.done += bytes;
+    }
+  }
   return out;
 }
 

@@ -75,7 +75,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     explicit Pull(Executor executor) : done(std::move(executor)) {}
     std::optional<Result<Image>> result;
     Signal done;
-    PullProgress progress;
+    PullProgress progress;          // `done` counts only the layers that are complete
+    std::set<std::string> awaited;  // the digests of the others, in hexadecimal
     LayerCheck check = LayerCheck::metadata;
     bool offline = false;  // see ImageStore::pull_offline()
   };
@@ -188,6 +189,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
   KeyedMutex downloads{env.executor};                            // by layer digest
+  // The bytes so far of the layers that a pull of this or another process is downloading.
+  std::map<std::string, std::uint64_t> received;  // by digest, in hexadecimal
   std::function<bool(const std::string&)> in_use;
   PeerLayerFetcher peers;  // may be empty
 };
