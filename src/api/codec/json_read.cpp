@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "codec/json_reader.hpp"
+#include "codec/json_repeats.hpp"
 #include "field_reports.hpp"
 #include "same_name.hpp"
 #include "skiff/api/utf8.hpp"
@@ -42,6 +43,7 @@ class Builder : public JsonHandler {
   bool EndArray(unsigned) { return close(); }
 
   Value root;
+  bool keeps_repeats = false;
 
  private:
   struct Frame {
@@ -86,7 +88,7 @@ bool Builder::Key(const char* text, unsigned size, bool) {
   frame.target = members_.size();
   if (members_.size() - frame.start <= kLinearDuplicates) {
     for (std::size_t i = frame.start; i < members_.size(); ++i) {
-      if (!same_name(members_[i].name, name)) continue;
+      if (!same_name(members_[i].name, name) || keeps_repeats) continue;
       frame.target = i;
       members_[i].value = nullptr;
       if (duplicates_ != nullptr) report_duplicate(name, frames_.size() - 1);
@@ -110,7 +112,8 @@ bool Builder::close() {
   const Frame frame = frames_.back();
   frames_.pop_back();
   if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
-  if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
+  if (members_.size() - frame.start > kLinearDuplicates && !keeps_repeats)
+    drop_duplicates(frame.start);
   return add(Value::object(take_from(members_, frame.start)));
 }
 
@@ -269,6 +272,13 @@ Error error_of(const rapidjson::ParseResult& result, std::string_view text, std:
   return Error{Code::bad_request, fmt::format("{} (offset {})", message, at)};
 }
 
+Result<Value> build_document(std::string_view text, Builder& builder) {
+  JsonReader reader(text);
+  const rapidjson::ParseResult result = reader.read(builder);
+  if (result.IsError()) return error_of(result, text, reader.offset());
+  return std::move(builder.root);
+}
+
 }  // namespace
 
 // RapidJSON 1.1.0 can read past a number's end when it is asked for full precision, so the digits
@@ -342,11 +352,14 @@ Result<Value> parse_json(std::string_view text, ParseLimits limits,
     return Error{Code::too_large,
                  fmt::format("Request entity too large: limit is {}", limits.max_bytes)};
   }
-  JsonReader reader(text);
   Builder builder(std::min(limits.max_depth, JsonReader::kMaxDepth), duplicate_fields);
-  const rapidjson::ParseResult result = reader.read(builder);
-  if (result.IsError()) return error_of(result, text, reader.offset());
-  return std::move(builder.root);
+  return build_document(text, builder);
+}
+
+Result<Value> parse_json_with_repeats(std::string_view text) {
+  Builder builder(kMaxObjectDepth, nullptr);
+  builder.keeps_repeats = true;
+  return build_document(text, builder);
 }
 
 }  // namespace skiff::api

@@ -33,6 +33,12 @@ def test_a_create_names_its_object(server):
         assert (event["objectRef"]["name"], event["responseStatus"]["code"]) == ("named", status)
 
 
+def test_a_repeated_key_hides_nothing(server):
+    body = b'{"metadata": {"name": "repeated"}, "data": {"a": "\xff"}, "data": {}}'
+    response = server.api.request("POST", server.api.path("cm"), body)
+    assert event_of(server, response)["requestObject"]["data"] == response.body["data"] == {"a": "\ufffd"}
+
+
 @pytest.mark.parametrize("authenticated, limit", [(False, 5_000), (True, 22_000)])
 @pytest.mark.parametrize(
     "method, path",

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "common/json_body.hpp"
 #include "common/request_info.hpp"
 #include "common/user_info.hpp"
 #include "serializer/protobuf.hpp"
@@ -71,14 +72,17 @@ void strip_managed_fields(Value& document) {
   }
 }
 
-// Decodes a body of any supported media type. Returns null on failure.
-Value document_of(std::string_view type, std::string_view body) {
+// Decodes a body of any supported media type. Returns null on failure. `expected` is the
+// body_type() of a request.
+Value document_of(std::string_view type, std::string_view body,
+                  const api::Type* expected = nullptr) {
   if (body.empty()) return {};
   Result<Value> parsed = Error{};
   if (type.starts_with("application/vnd.kubernetes.protobuf")) {
     parsed = protobuf::parse_body(body);
   } else if (type.find("json") != std::string_view::npos || type.empty()) {
-    parsed = api::parse_stored_json(body);
+    std::vector<std::string> duplicates;
+    parsed = expected ? parse_json_body(body, expected, &duplicates) : api::parse_stored_json(body);
   } else if (type.find("yaml") != std::string_view::npos) {
     parsed = api::parse_yaml(body, api::kStoredLimits);
   }
@@ -167,12 +171,14 @@ void AuditEntry::identify_object(const Value& object) {
   add_reference_field("resourceVersion", metadata.resource_version());
 }
 
-Task<void> AuditEntry::capture_request(const http::Request* request, std::string user_name) {
+Task<void> AuditEntry::capture_request(const http::Request* request, const RequestInfo* info,
+                                       std::string user_name) {
   if (!has_request_object_) co_return;
   Value object;
   std::function<Result<void>()> parse = [&] {
-    return offload(
-        [&] { object = document_of(request->headers.get("Content-Type"), request->body); });
+    return offload([&] {
+      object = document_of(request->headers.get("Content-Type"), request->body, body_type(*info));
+    });
   };
   Result<void> parsed;
   if (is_large_body(*request)) {

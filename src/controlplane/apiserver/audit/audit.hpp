@@ -32,7 +32,8 @@ class AuditEntry {
              const AuditedRequest& audited);
 
   // Records the request body if the level asks for it. A large one is parsed on a worker thread.
-  Task<void> capture_request(const http::Request* request, std::string user_name);
+  Task<void> capture_request(const http::Request* request, const RequestInfo* info,
+                             std::string user_name);
   // Completes objectRef from the unvalidated object of a create or update. Call it at most once.
   void identify_object(const api::Value& object);
   // A TokenReview counts as unauthenticated until its token has proved valid.

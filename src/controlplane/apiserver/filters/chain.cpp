@@ -156,7 +156,7 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
   // Also when the client leaves a stream, which ends this task.
   const ScopeExit complete([&] { entry->completed(); });
   const std::string user_name = context->real_user ? context->real_user->name : std::string();
-  co_await entry->capture_request(&context->request, user_name);
+  co_await entry->capture_request(&context->request, &context->info, user_name);
   context->audit = entry.get();
   AuditedExchange audited_exchange(*exchange, *entry);
   co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));

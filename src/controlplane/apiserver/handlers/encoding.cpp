@@ -1,8 +1,9 @@
 #include "handlers/encoding.hpp"
 
+#include "common/json_body.hpp"
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
-#include "skiff/api/utf8.hpp"
+#include "skiff/api/request_text.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/offload.hpp"
 
@@ -60,21 +61,15 @@ Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat for
   return encode_objects(c, std::move(format), std::move(listing), bytes);
 }
 
-Result<api::Value> parse_json_body(std::string_view body, std::vector<std::string>* duplicates) {
-  auto parsed = api::parse_json(body, {}, duplicates);
-  if (parsed || parsed.error().code != Code::bad_request || api::is_utf8(body)) return parsed;
-  duplicates->clear();
-  return api::parse_json(api::replace_invalid_utf8(body), {}, duplicates);
-}
-
-Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
+Result<api::Value> parse_body(const Context& c, std::string_view kind,
                               std::vector<std::string>* duplicates) {
+  const http::Request& request = c.request;
   if (request.headers.get("Content-Type").starts_with("application/vnd.kubernetes.protobuf")) {
     return protobuf::parse_body(request.body);
   }
   SKIFF_TRY(const Encoding encoding, body_encoding(request));
   const bool json = encoding == Encoding::json;
-  auto parsed = json ? parse_json_body(request.body, duplicates)
+  auto parsed = json ? parse_json_body(request.body, body_type(c.info), duplicates)
                      : api::parse_yaml(request.body, {}, duplicates);
   for (std::string& d : *duplicates) {
     if (json) d = "duplicate field \"" + d + "\"";

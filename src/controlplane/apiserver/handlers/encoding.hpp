@@ -7,7 +7,7 @@
 namespace skiff::apiserver {
 
 // Parses the body as JSON, YAML or protobuf. `kind` is used in the error message.
-Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
+Result<api::Value> parse_body(const Context& c, std::string_view kind,
                               std::vector<std::string>* duplicates);
 
 // Runs `step`, which reads the request's body and nothing that is shared, within the memory limit
@@ -27,8 +27,5 @@ Result<ResponseFormat> response_format(const Context& c, WallTime now);
 // or is empty if it was not found.
 Result<http::Response> computed_response(const Context& c, const registry::Listing& listing,
                                          WallTime now);
-
-// Like api::parse_json(), but replaces invalid UTF-8, as upstream. `duplicates` must be empty.
-Result<api::Value> parse_json_body(std::string_view body, std::vector<std::string>* duplicates);
 
 }  // namespace skiff::apiserver

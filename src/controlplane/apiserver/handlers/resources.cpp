@@ -1,6 +1,7 @@
 #include "handlers/resources.hpp"
 
 #include "audit/audit.hpp"
+#include "common/json_body.hpp"
 #include "handlers/encoding.hpp"
 #include "handlers/future_revision.hpp"
 #include "skiff/api/codec.hpp"
@@ -94,10 +95,10 @@ Result<Value> delete_options_in_query(const http::Query& q) {
   return document;
 }
 
-Result<Value> delete_options(const http::Request& request) {
-  if (request.body.empty()) return delete_options_in_query(request.query);
+Result<Value> delete_options(const Context& c) {
+  if (c.request.body.empty()) return delete_options_in_query(c.request.query);
   std::vector<std::string> duplicates;
-  return parse_body(request, "DeleteOptions", &duplicates);
+  return parse_body(c, "DeleteOptions", &duplicates);
 }
 
 Result<api::PatchType> patch_type(const http::Request& request) {
@@ -141,7 +142,7 @@ Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
   const bool is_apply = type == api::PatchType::apply;
   auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
-                         : parse_json_body(request.body, &duplicates);
+                         : parse_json_body(request.body, nullptr, &duplicates);
   if (!parsed) {
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }
@@ -285,9 +286,8 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     SKIFF_CO_TRY(context.force, read_force(c->request.query, is_apply));
   }
   SKIFF_CO_CHECK(co_await process_body(c, [&]() -> Result<void> {
-    SKIFF_TRY(document, patch
-                            ? parse_patch(c->request, type, context.duplicate_fields)
-                            : parse_body(c->request, c->resource->kind, &context.duplicate_fields));
+    SKIFF_TRY(document, patch ? parse_patch(c->request, type, context.duplicate_fields)
+                              : parse_body(*c, c->resource->kind, &context.duplicate_fields));
     return {};
   }));
   if (c->audit && !patch) c->audit->identify_object(document);
@@ -313,7 +313,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   registry::DeleteOptions options;
   bool may_answer_accepted = false;  // as upstream, only for `orphanDependents: false`
   SKIFF_CO_CHECK(co_await process_body(c, [&]() -> Result<void> {
-    SKIFF_TRY(const Value document, delete_options(c->request));
+    SKIFF_TRY(const Value document, delete_options(*c));
     SKIFF_TRY(options, registry::parse_delete_options(document));
     const api::metav1::DeleteOptions given(document);
     may_answer_accepted = given.has_orphan_dependents() && !given.orphan_dependents();

@@ -251,7 +251,7 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   Value doc;
   SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));
   SKIFF_CO_CHECK(co_await process_body(context, [&]() -> Result<void> {
-    SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &options.duplicate_fields));
+    SKIFF_TRY(doc, parse_body(c, c.resource->kind, &options.duplicate_fields));
     return registry::decode_request(target_of(c), doc, options);
   }));
   SKIFF_CO_TRY(doc, co_await registry_.admit_unstored(registry::Operation::create, target_of(c),

@@ -1,0 +1,58 @@
+"""Odd JSON and YAML in requests, and the managers of their fields. Also passes with --upstream of 1.34."""
+import pytest
+
+from extensions import DEFINITIONS, crd, crd_version, establish, object_schema
+from manifests import manifest
+
+CORE, BAGS = "/api/v1/namespaces/default/", "/apis/example.com/v1/namespaces/default/bags"
+APPLY, YAML = {"Content-Type": "application/apply-patch+yaml"}, {"Content-Type": "application/yaml"}
+TEXT = {"type": "string"}
+SET = {"type": "array", "x-kubernetes-list-type": "set"}
+
+
+@pytest.fixture(scope="module")
+def apply(admin):
+    """Defines the kind Bag, and returns a function that applies one."""
+    spec = object_schema(
+        text=TEXT,
+        nullable={**TEXT, "nullable": True},
+        defaulted={**TEXT, "default": "x"},
+        untyped={"x-kubernetes-preserve-unknown-fields": True},
+        either={"x-kubernetes-int-or-string": True},
+        map={"type": "object", "additionalProperties": TEXT},
+        numbers={**SET, "items": {"type": "number"}},
+        objects={**SET, "items": {"type": "object", "x-kubernetes-map-type": "atomic"}},
+    )
+    schema = object_schema(spec=spec, status=object_schema(text=TEXT))
+    establish(admin, crd("Bag", crd_version(schema, subresources={"status": {}})))
+
+    def apply(code, name, subresource="", **content):
+        bag = manifest("Bag", name, "example.com/v1", **content)
+        return admin.expect(code, "PATCH", f"{BAGS}/{name}{subresource}?fieldManager=a", bag, APPLY)
+
+    return apply
+
+
+def test_repeated_keys_of_a_built_in_kind_are_merged(admin):
+    body = b"""{"metadata": {"name": "a", "labels": {"a": "1", "b": "1"}, "annotations": {"a": "1"}},
+        "metadata": {"name": null, "labels": {"b": "2"}, "annotations": null},
+        "spec": {"containers": [{"name": "a", "image": "a", "args": ["x", "y"]}, {"name": "b", "image": "b"}]},
+        "spec": {"containers": [{"image": "c", "args": ["z"]}]}}"""
+    pod = admin.expect(201, "POST", CORE + "pods?dryRun=All", body)
+    assert (pod["metadata"]["labels"], pod["metadata"].get("annotations")) == ({"a": "1", "b": "2"}, None)
+    assert [(c["name"], c["image"], c["args"]) for c in pod["spec"]["containers"]] == [("a", "c", ["z"])]
+    admin.expect(400, "POST", CORE + "configmaps", b'{"metadata": {"name": "a"}, "data": {"a": 1, "a": "1"}}')
+    many = ",".join(f'"k{i}": ""' for i in range(20))
+    body = '{"metadata": {"name": "a"}, "data": {%s, "k0": "1"}, "data": {"b": ""}}' % many
+    data = admin.expect(201, "POST", CORE + "configmaps", body.encode())["data"]
+    assert (len(data), data["k0"]) == (21, "1")
+    admin.expect(409, "DELETE", CORE + "configmaps/a", b'{"preconditions": {"uid": "other"}, "preconditions": {}}')
+
+
+def test_a_repeated_key_replaces_the_value_in_a_custom_object_or_patch(admin, apply):
+    body = b"""{"apiVersion": "example.com/v1", "kind": "Bag", "metadata": {"name": "repeated"},
+        "spec": {"text": "a"}, "spec": {}}"""
+    assert "text" not in admin.expect(201, "POST", BAGS, body)["spec"]
+    admin.post(CORE + "configmaps", "patched")
+    patch = b'{"data": {"a": ""}, "data": {"b": ""}}'
+    assert admin.expect(200, "PATCH", CORE + "configmaps/patched", patch)["data"] == {"b": ""}
