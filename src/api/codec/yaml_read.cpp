@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <cstring>
 #include <memory>
 #include <optional>
 #include <unordered_map>
@@ -11,6 +12,7 @@
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "field_reports.hpp"
+#include "skiff/api/request_text.hpp"
 #include "skiff/api/utf8.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/api/yaml_v3.hpp"
@@ -26,6 +28,7 @@ constexpr std::size_t kMaxAliasExpansion = 250'000;
 // libyaml visits every open flow collection for each token, so events are charged for their depth.
 constexpr std::size_t kFreeNesting = 24;
 constexpr std::size_t kMaxNestingCost = 16'000'000;
+constexpr std::string_view kEscapedSlash = "\\/";
 constexpr std::string_view kTagPrefix = "tag:yaml.org,2002:";
 
 std::size_t expansion_cost(const Value& v) {
@@ -70,6 +73,7 @@ class Reader {
   struct Frame {
     Value container;
     std::string anchor;
+    bool is_flow = false;
     bool has_key = false;
     bool merging = false;  // the value to come belongs to `<<`
     std::string key;
@@ -163,6 +167,11 @@ Result<bool> Reader::next(Value& document) {
 
 Result<void> Reader::handle(const yaml_event_t& event) {
   switch (event.type) {
+    case YAML_DOCUMENT_START_EVENT: {
+      const auto* version = event.data.document_start.version_directive;
+      if (version && version->minor != 1) return error(event, "only %YAML 1.1 is supported");
+      return {};
+    }
     case YAML_MAPPING_START_EVENT:
       return open(event, true);
     case YAML_SEQUENCE_START_EVENT:
@@ -198,6 +207,8 @@ Result<void> Reader::open(const yaml_event_t& event, bool is_object) {
   }
   Frame frame;
   frame.container = is_object ? Value::object() : Value::array();
+  frame.is_flow = is_object ? event.data.mapping_start.style == YAML_FLOW_MAPPING_STYLE
+                            : event.data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
   const auto* anchor =
       is_object ? event.data.mapping_start.anchor : event.data.sequence_start.anchor;
   if (anchor != nullptr) {
@@ -243,6 +254,11 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
 }
 
 Result<void> Reader::scalar(const yaml_event_t& event) {
+  const auto& s = event.data.scalar;
+  if (!frames_.empty() && frames_.back().is_flow && s.style == YAML_PLAIN_SCALAR_STYLE &&
+      std::memchr(s.value, '?', s.length) != nullptr) {
+    return error(event, "found '?' in a value within [] or {}; put the value in quotes");
+  }
   SKIFF_TRY(YamlScalar node, resolve(event));
   std::string anchor;
   if (event.data.scalar.anchor != nullptr) {
@@ -409,6 +425,27 @@ auto read_yaml(std::string_view text, ParseLimits limits, std::vector<std::strin
   }
 }
 
+// go-yaml v2 lacks the escape \/ of libyaml. To tell where it is an escape, the text is read again
+// with one that neither knows.
+template <class Read>
+auto read_yaml_v2(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates,
+                  Read read) {
+  auto result = read_yaml(text, limits, duplicates, Dialect::v2, read);
+  std::size_t at = text.find(kEscapedSlash);
+  if (!result || at == text.npos) return result;
+  std::string probe(text);
+  for (; at != text.npos; at = text.find(kEscapedSlash, at + 1)) probe[at + 1] = 'q';
+  if (auto probed = read_yaml(probe, limits, nullptr, Dialect::v2, read); !probed) return probed;
+  return result;
+}
+
+// Upstream's programs read a file that is JSON without their YAML parser. Null for other text.
+Value read_json_with_escaped_slash(std::string_view text, ParseLimits limits) {
+  if (text.find(kEscapedSlash) == text.npos) return {};
+  Result<Value> parsed = parse_json(text, limits);
+  return parsed ? std::move(*parsed) : Value();
+}
+
 Result<Value> read_first_document(Reader& reader) {
   Value document;
   SKIFF_CHECK(reader.next(document));
@@ -436,9 +473,9 @@ bool has_fraction(const Value& v) {
 // the JSON parser. Returns null for other text, and for what YAML reads or reports differently.
 Value read_if_json(std::string_view text, ParseLimits limits) {
   if (!text.starts_with('{')) return {};
-  // Line breaks and control characters that only YAML has, and surrogates.
+  // Line breaks and control characters that only YAML has, and escapes that it lacks.
   for (const char* special :
-       {"\x7F", "\xC2", "\xE2\x80\xA8", "\xE2\x80\xA9", "\xEF", "\\ud", "\\uD"}) {
+       {"\x7F", "\xC2", "\xE2\x80\xA8", "\xE2\x80\xA9", "\xEF", "\\ud", "\\uD", "\\/"}) {
     if (text.find(special) != text.npos) return {};
   }
   limits.max_depth = std::min(limits.max_depth, 2 * kFreeNesting);
@@ -453,14 +490,27 @@ Result<void> check_size(std::string_view text, ParseLimits limits) {
                fmt::format("Request entity too large: limit is {}", limits.max_bytes)};
 }
 
+Result<Value> parse_as_go_yaml(std::string_view text, ParseLimits limits,
+                               std::vector<std::string>* duplicate_fields) {
+  SKIFF_CHECK(check_size(text, limits));
+  Value document = read_if_json(text, limits);
+  if (!document.is_null()) return document;
+  return read_yaml_v2(text, limits, duplicate_fields, read_first_document);
+}
+
 }  // namespace
 
 Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
                          std::vector<std::string>* duplicate_fields) {
-  SKIFF_CHECK(check_size(text, limits));
-  Value document = read_if_json(text, limits);
-  if (!document.is_null()) return document;
-  return read_yaml(text, limits, duplicate_fields, Dialect::v2, read_first_document);
+  Result<Value> parsed = parse_as_go_yaml(text, limits, duplicate_fields);
+  if (parsed) return parsed;
+  if (Value json = read_json_with_escaped_slash(text, limits); !json.is_null()) return json;
+  return parsed;
+}
+
+Result<Value> parse_yaml_request(std::string_view text,
+                                 std::vector<std::string>* duplicate_fields) {
+  return parse_as_go_yaml(text, {}, duplicate_fields);
 }
 
 Result<Value> parse_yaml_v3(std::string_view text, std::vector<std::string>* duplicate_fields) {
@@ -475,7 +525,9 @@ Result<Value> parse_yaml_v3_as_text(std::string_view text,
 
 Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits limits) {
   SKIFF_CHECK(check_size(text, limits));
-  return read_yaml(as_split_by_kubectl(text), limits, nullptr, Dialect::v2, read_documents);
+  if (Value json = read_json_with_escaped_slash(text, limits); !json.is_null())
+    return std::vector<Value>{std::move(json)};
+  return read_yaml_v2(as_split_by_kubectl(text), limits, nullptr, read_documents);
 }
 
 }  // namespace skiff::api

@@ -56,3 +56,15 @@ def test_a_repeated_key_replaces_the_value_in_a_custom_object_or_patch(admin, ap
     admin.post(CORE + "configmaps", "patched")
     patch = b'{"data": {"a": ""}, "data": {"b": ""}}'
     assert admin.expect(200, "PATCH", CORE + "configmaps/patched", patch)["data"] == {"b": ""}
+
+
+def test_yaml_1_2_is_refused(admin):
+    def status(data, head=""):
+        body = f"{head}metadata: {{name: yaml}}\ndata: {data}".encode()
+        return admin.request("POST", CORE + "configmaps?dryRun=All", body, YAML).status
+
+    assert [status(data) for data in (r'{a: "\/"}', "{a: b?c}", "{a: http://b/?c}")] == [400] * 3
+    assert [status(data) for data in (r'{a: "\\/"}', r"{a: '\/'}", "{a: 'b?c'}", "\n  a: b?\\/")] == [201] * 4
+    assert [status("{}", f"%YAML {version}\n---\n") for version in ("1.1", "1.2")] == [201, 400]
+    body = rb'{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "json"}, "data": {"a": "\/"}}'
+    admin.expect(400, "PATCH", CORE + "configmaps/json?fieldManager=a", body, APPLY)

@@ -8,6 +8,7 @@
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/regex.hpp"
+#include "skiff/api/request_text.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/ip_address.hpp"
@@ -48,7 +49,7 @@ TEST_CASE("as in Go: YAML") {
   for (const char* library : {"yaml", "yaml_scalars"}) {
     check_go_verdicts(library, [](const std::string& text) {
       std::vector<std::string> duplicates;
-      const auto parsed = parse_yaml(text, {}, &duplicates);
+      const auto parsed = parse_yaml_request(text, &duplicates);
       return sorted_json(parsed) + (parsed && !duplicates.empty() ? " repeated" : "");
     });
   }

@@ -70,7 +70,7 @@ Result<api::Value> parse_body(const Context& c, std::string_view kind,
   SKIFF_TRY(const Encoding encoding, body_encoding(request));
   const bool json = encoding == Encoding::json;
   auto parsed = json ? parse_json_body(request.body, body_type(c.info), duplicates)
-                     : api::parse_yaml(request.body, {}, duplicates);
+                     : api::parse_yaml_request(request.body, duplicates);
   for (std::string& d : *duplicates) {
     if (json) d = "duplicate field \"" + d + "\"";
   }

@@ -6,6 +6,7 @@
 #include "handlers/future_revision.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/request_text.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/http/query_flag.hpp"
@@ -141,7 +142,7 @@ void report_unknown_members(const Value& operations, std::vector<std::string>& p
 Result<Value> parse_patch(const http::Request& request, api::PatchType type,
                           std::vector<std::string>& duplicates) {
   const bool is_apply = type == api::PatchType::apply;
-  auto parsed = is_apply ? api::parse_yaml(request.body, {}, &duplicates)
+  auto parsed = is_apply ? api::parse_yaml_request(request.body, &duplicates)
                          : parse_json_body(request.body, nullptr, &duplicates);
   if (!parsed) {
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");

@@ -17,11 +17,19 @@ TEST_CASE("YAML that is JSON reads as libyaml reads it") {
            (duplicates.empty() ? "" : duplicates[0]);
   };
   for (const char* value : {"1", "-0", "1.0", "1e3", "18446744073709551615", "[null,true,{}]",
-                            "yes", R"("\u00e9\/\n")", R"("\ud83d\ude00")", "\"\xC2\x85\"",
+                            "yes", R"("\u00e9\\/\n")", R"("\ud83d\ude00")", "\"\xC2\x85\"",
                             "\"\x7F\"", R"(1,"a":2)", R"({"<<":{"b":1}})", "[1,"}) {
     const std::string json = R"({"a":)" + std::string(value) + '}';
     CHECK(outcome(json) == outcome("--- " + json));
   }
+}
+
+TEST_CASE("YAML has an escaped slash only in a file that is JSON") {
+  const std::string json = R"({"a":"\/"})";
+  CHECK(parse_yaml(json).value()["a"] == Value("/"));
+  CHECK(parse_yaml_stream(json).value().at(0)["a"] == Value("/"));
+  CHECK(!parse_yaml("--- " + json));
+  CHECK(!parse_yaml_stream("--- " + json));
 }
 
 // Rows agree with sigs.k8s.io/yaml v1.6.

@@ -252,16 +252,15 @@ func yamlDocument() string {
 	return damage(30, text, "␣ ␣ \n \t : :␣ - -␣ ? ?␣ , [ ] { } # ␣# & * ! | > ' \" % @ \\ \n---\n \n...\n \u0085 \u2028 \ufeff \x7f \xff")
 }
 
-// libyaml follows YAML 1.2 in its directive, the escape \/, and ? and : in a flow collection.
+// libyaml refuses some uses of : in a flow collection.
 var (
-	needsYAML12     = has(`%YAML 1\.2|\\/|(?s)[\[{].*[^\s\[{,]\?`)
 	hasEmptyKey     = has(`[ ,\[{]:`)
 	hasColonInAFlow = has(`(?s)[\[{].*[^"]:[,?\[\]{}]`)
 )
 
 func judgeYAML(input string) string {
 	verdict := yamlVerdict(input)
-	differs := verdict == refused && needsYAML12(input) || verdict != undefined && hasColonInAFlow(input)
+	differs := verdict != undefined && hasColonInAFlow(input)
 	// Go does not notice a null key within a value that a repeated key replaces.
 	hidden := !differs && strings.HasSuffix(verdict, " repeated") && hasEmptyKey(input)
 	return markIf(differs, listed) + markIf(hidden, orRefused) + verdict
