@@ -4,6 +4,7 @@
 #include "field_path.hpp"
 #include "field_reports.hpp"
 #include "member_eraser.hpp"
+#include "skiff/api/applied_nulls.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -120,21 +121,29 @@ class Pruner {
 
 bool may_be_null(const Value& schema) { return schema["nullable"].as_bool(); }
 
+enum class InvalidNulls : std::uint8_t { drop, keep };
+
+// For a schema that is not nullable.
+bool refuses_null(const Value& schema) {
+  return schema.has("type") || schema.has("enum") || is_int_or_string(schema);
+}
+
 // Removes nulls from non-nullable fields, unless a default will replace them.
-void drop_nulls(Value& value, const Value* schema) {
+void drop_nulls(Value& value, const Value* schema, InvalidNulls invalid = InvalidNulls::drop) {
   if (value.is_object()) {
     std::vector<Member>& members = value.mutable_members();
     std::erase_if(members, [&](Member& m) {
       if (m.value.empty() && !m.value.is_null()) return false;
       const Value* member_schema = schema ? schema_of_member(*schema, m.name) : nullptr;
       if (m.value.is_null())
-        return member_schema && !may_be_null(*member_schema) && !member_schema->has("default");
-      drop_nulls(m.value, member_schema);
+        return member_schema && !may_be_null(*member_schema) && !member_schema->has("default") &&
+               (invalid == InvalidNulls::drop || !refuses_null(*member_schema));
+      drop_nulls(m.value, member_schema, invalid);
       return false;
     });
   } else if (value.is_array()) {
     const Value* items = schema ? schema->find("items") : nullptr;
-    for (Value& item : value.mutable_items()) drop_nulls(item, items);
+    for (Value& item : value.mutable_items()) drop_nulls(item, items, invalid);
   }
 }
 
@@ -198,6 +207,18 @@ void apply_defaults(const Value& schema, Value& value) {
 }
 
 }  // namespace skiff::api::custom
+
+skiff::Result<void> skiff::api::decode_applied(const Type& type, Value& doc,
+                                               std::vector<std::string>* unknown) {
+  using custom::Pruner;
+  if (!type.schema) return decode(type, doc, unknown);
+  custom::drop_nulls(doc, type.schema, custom::InvalidNulls::keep);
+  return Pruner(type.schema, unknown, Pruner::IfMalformed::fail).prune(doc, type.schema, false);
+}
+
+void skiff::api::drop_invalid_nulls(const Type& type, Value& doc) {
+  if (type.schema) custom::drop_nulls(doc, type.schema);
+}
 
 void skiff::api::prune_stored(const Resource& resource, Value& doc) {
   using custom::Pruner;

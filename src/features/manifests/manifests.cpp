@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/applied_nulls.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/lib/base/backoff.hpp"
@@ -367,6 +368,7 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   if (!object.ns.empty()) {
     api::edit<api::metav1::PartialObjectMetadata>(document).metadata().set_namespace(object.ns);
   }
+  api::drop_invalid_nulls(*target.resource->type, document);  // k3s accepts them: it does not apply
   registry::WriteContext context;
   context.force = true;
   context.user = std::make_shared<const registry::User>(

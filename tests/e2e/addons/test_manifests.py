@@ -1,4 +1,6 @@
 """Auto-deploying manifests and k3s' HelmCharts."""
+import json
+
 import pytest
 
 from api import ALL
@@ -75,6 +77,12 @@ def test_files_are_applied_and_changed_without_pruning(api, files):
     (files / "app.yaml").write_text(config_map("one", "new"))
     wait_for_report(api, "app", "not deleted: ConfigMap default/two")
     assert (value(api, "one"), value(api, "two")) == ("new", "2")
+
+
+def test_a_custom_object_may_have_empty_fields(api, files):
+    config = manifest("HelmChartConfig", "blank", "helm.cattle.io/v1", spec={"valuesContent": None})
+    (files / "blank.json").write_text(json.dumps(config))
+    assert "valuesContent" not in api.wait("helmchartconfig", "blank", seconds=BEFORE_POLL)["spec"]
 
 
 def test_a_file_that_is_being_replaced_deletes_nothing(api, files):

@@ -68,3 +68,14 @@ def test_yaml_1_2_is_refused(admin):
     assert [status("{}", f"%YAML {version}\n---\n") for version in ("1.1", "1.2")] == [201, 400]
     body = rb'{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "json"}, "data": {"a": "\/"}}'
     admin.expect(400, "PATCH", CORE + "configmaps/json?fieldManager=a", body, APPLY)
+
+
+def test_an_apply_of_null_needs_a_nullable_field(apply):
+    for spec in None, {"text": None}, {"either": None}, {"map": None}, {"map": {"a": None}}:
+        apply(422, "null", spec=spec)
+    bag = apply(201, "null", spec={"nullable": None, "defaulted": None, "untyped": None, "text": "a"}, status=None)
+    assert (bag["spec"], "status" in bag) == ({"nullable": None, "defaulted": "x", "text": "a"}, False)
+    apply(422, "null", spec={"text": None})
+    apply(422, "null", "/status", status={"text": None})
+    assert apply(200, "null", "/status", spec={"map": None}, status={"text": "a"})["spec"] == bag["spec"]
+    assert apply(200, "null", spec={"text": "b"}, status={"text": None})["status"] == {"text": "a"}

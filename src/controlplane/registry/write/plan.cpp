@@ -5,6 +5,7 @@
 #include "core/errors.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
+#include "skiff/api/applied_nulls.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/storage.hpp"
 #include "skiff/api/equivalence.hpp"
@@ -232,8 +233,10 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
   const bool applied = patch && patch->patch_type == api::PatchType::apply;
   bool repeated_owners = false;
   const Result<void> ok = offload([&]() -> Result<void> {
-    SKIFF_CHECK(strategic ? api::decode_patched(type, doc, &unknown)
-                          : api::decode(type, doc, &unknown));
+    const auto decode = strategic ? api::decode_patched
+                        : applied ? api::decode_applied
+                                  : api::decode;
+    SKIFF_CHECK(decode(type, doc, &unknown));
     repeated_owners = drop_repeated_owners(doc);
     return {};
   });
