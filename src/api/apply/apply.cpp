@@ -67,7 +67,8 @@ class VersionConverter {
     if (failure_) return doc;
     Result<Value> out = write_.versions->convert(doc, api_version);
     if (out && converts_by_crd(write_)) {
-      const auto problems = validate_typed(*out, *type_in(write_, api_version));
+      const auto problems =
+          validate_typed(*out, *type_in(write_, api_version), RepeatedItems::allow);
       if (!problems.empty()) out = Error{Code::internal, list_problems(problems)};
     }
     if (out) return std::move(*out);
@@ -429,6 +430,14 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
   return Error{Code::internal, message + list_problems(problems)};
 }
 
+// A custom object can be valid and yet unfit for merging, or be older than its schema.
+Result<void> check_live_object(const FieldWrite& write, const Value* live) {
+  if (!live || !write.type->schema) return {};
+  const auto problems = validate_typed(*live, *write.type, RepeatedItems::allow);
+  if (problems.empty()) return {};
+  return Error{Code::internal, "failed to create typed live object: " + list_problems(problems)};
+}
+
 // Returns the fields set by client-side apply that still match the live object. kubectl may take
 // them over without a conflict.
 FieldSet client_side_applied_fields(const FieldWrite& write, const Value& live) {
@@ -478,6 +487,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
                                     std::string_view managed_fields, const Value& config,
                                     bool force) {
   SKIFF_CHECK(check_configuration(write, config));
+  SKIFF_CHECK(check_live_object(write, live));
   const Value empty_object = Value::object();
   const Value& before = live ? *live : empty_object;
   auto managers = read_managers(managed_fields);

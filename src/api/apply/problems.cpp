@@ -28,6 +28,8 @@ std::string path_to(const ProblemFrame* frame) {
 
 class ProblemFinder {
  public:
+  explicit ProblemFinder(RepeatedItems repeated) : repeated_(repeated) {}
+
   void check(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     if (v.is_null()) return;
     switch (shape.kind) {
@@ -102,7 +104,7 @@ class ProblemFinder {
         if (!own) {
           return add_error(frame, fmt::format("element {}: {}", index, own.error().message));
         }
-        if (!seen.emplace(*own).second) {
+        if (repeated_ == RepeatedItems::refuse && !seen.emplace(*own).second) {
           add_error(frame, "duplicate entries for key " + format_step(*own));
         }
         here.step = std::move(*own);
@@ -112,15 +114,17 @@ class ProblemFinder {
     }
   }
 
+  RepeatedItems repeated_;
   std::vector<std::string> problems_;
   std::size_t bytes_ = 0;
 };
 
 }  // namespace
 
-std::vector<std::string> validate_typed(const Value& config, const Type& type) {
-  ProblemFinder checker;
-  checker.check(config, Shape::of(type), nullptr);
+std::vector<std::string> validate_typed(const Value& doc, const Type& type,
+                                        RepeatedItems repeated) {
+  ProblemFinder checker(repeated);
+  checker.check(doc, Shape::of(type), nullptr);
   return checker.take();
 }
 

@@ -36,8 +36,12 @@ void add_parents(FieldSet& set, const Shape& shape);
 // the whole.
 void reconcile_with_schema(FieldSet& set, const Shape& shape);
 
-// Returns an applied configuration's schema violations in upstream's wording: `.spec.foo: field not
-// declared in schema`.
-std::vector<std::string> validate_typed(const Value& config, const Type& type);
+// Only an applied configuration must not repeat the key of a list's item.
+enum class RepeatedItems : std::uint8_t { refuse, allow };
+
+// Returns a document's schema violations in upstream's wording: `.spec.foo: field not declared in
+// schema`.
+std::vector<std::string> validate_typed(const Value& doc, const Type& type,
+                                        RepeatedItems repeated = RepeatedItems::refuse);
 
 }  // namespace skiff::api

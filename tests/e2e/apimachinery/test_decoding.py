@@ -79,3 +79,10 @@ def test_an_apply_of_null_needs_a_nullable_field(apply):
     apply(422, "null", "/status", status={"text": None})
     assert apply(200, "null", "/status", spec={"map": None}, status={"text": "a"})["spec"] == bag["spec"]
     assert apply(200, "null", spec={"text": "b"}, status={"text": None})["status"] == {"text": "a"}
+
+
+def test_an_apply_fails_for_an_object_that_cannot_be_merged(admin, apply):
+    admin.create(manifest("Bag", "objects", "example.com/v1", spec={"objects": [{}]}))
+    apply(500, "objects", spec={"text": "a"})
+    admin.patch("Bag", "objects", {"spec": {"objects": None}})
+    apply(200, "objects", spec={"text": "a"})

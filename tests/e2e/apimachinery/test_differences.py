@@ -186,5 +186,5 @@ def test_apply_works_where_upstream_has_bugs(admin, either):
 
     apply(201, "emptied", map={"a": "b"})
     apply(either(422, 200), "emptied", map={})
-    admin.post("/apis/a.io/v1/bags", "objects", apiVersion="a.io/v1", kind="Bag", set=[{}])
-    apply(either(500, 200), "objects", map={"a": "b"})
+    bag = admin.post("/apis/a.io/v1/bags", "objects", apiVersion="a.io/v1", kind="Bag", set=[{}])
+    assert ("managedFields" in bag["metadata"]) == either(False, True)
