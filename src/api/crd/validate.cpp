@@ -429,12 +429,15 @@ void run(Validator validator, const Value& schema, const Value& value, const Val
   for (SchemaViolation& p : result.violations) report(std::move(p), errors);
 }
 
-// Reports the second occurrence of each repeated key.
+// Reports the second occurrence of each repeated key. As upstream, 1 differs from 1.0 if it is the
+// whole key: an item of a set, or the member `only_field`.
 void report_duplicates(const std::string& path, const std::vector<Value>& keys,
-                       FieldErrors& errors) {
+                       std::string_view only_field, FieldErrors& errors) {
   std::map<std::string, int> seen;
   for (std::size_t i = 0; i < keys.size(); ++i) {
-    if (++seen[to_json(with_sorted_keys(keys[i]))] == 2) {
+    const Value& whole = only_field.empty() ? keys[i] : keys[i][only_field];
+    const char* mark = whole.type() == Value::Type::number ? "." : "";
+    if (++seen[to_json(with_sorted_keys(keys[i])) + mark] == 2) {
       errors.duplicate(at(path, i), keys[i]);
     }
   }
@@ -458,7 +461,7 @@ void check_list_types(const Value& schema, const Value& value, const std::string
   if (!value.is_array()) return;
   const String& type = schema["x-kubernetes-list-type"].as_string();
   if (type == "set") {
-    report_duplicates(path, {value.items().begin(), value.items().end()}, errors);
+    report_duplicates(path, {value.items().begin(), value.items().end()}, "", errors);
   } else if (type == "map") {
     std::vector<Value> keys;
     for (const Value& item : value.items()) {
@@ -469,7 +472,8 @@ void check_list_types(const Value& schema, const Value& value, const std::string
       }
       keys.push_back(std::move(key));
     }
-    report_duplicates(path, keys, errors);
+    const auto names = schema["x-kubernetes-list-map-keys"].items();
+    report_duplicates(path, keys, names.size() == 1 ? names[0].as_string().view() : "", errors);
   }
   const Value& items = schema["items"];
   std::size_t index = 0;

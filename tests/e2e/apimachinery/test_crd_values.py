@@ -143,10 +143,11 @@ def test_a_strict_apply_prunes_an_object_without_properties(admin):
     assert admin.expect(201, "PATCH", PATH + "/a?fieldManager=a&fieldValidation=Strict", body, headers)["spec"] == {}
 
 
-def test_a_whole_number_with_a_fraction_is_an_integer(admin, either):
+def test_a_whole_number_with_a_fraction_is_an_integer(admin):
     establish(admin, crd("Count", crd_version(object_schema(count=INTEGER))))
     admin.create(manifest("Count", "a", "example.com/v1", count=1))
-    assert admin.patch("Count", "a", {"count": 1.0})["metadata"]["generation"] == either(2, 1)
+    assert admin.patch("Count", "a", {"count": 1.0})["metadata"]["generation"] == 2
+    assert admin.patch("Count", "a", {"count": 1})["metadata"]["generation"] == 2
 
 
 @pytest.mark.parametrize(

@@ -86,3 +86,10 @@ def test_an_apply_fails_for_an_object_that_cannot_be_merged(admin, apply):
     apply(500, "objects", spec={"text": "a"})
     admin.patch("Bag", "objects", {"spec": {"objects": None}})
     apply(200, "objects", spec={"text": "a"})
+
+
+def test_an_integer_differs_from_a_float_in_a_set(admin, apply):
+    bag = manifest("Bag", "numbers", "example.com/v1")
+    admin.expect(422, "POST", BAGS, {**bag, "spec": {"numbers": [1.0, 1.0]}})
+    admin.expect(201, "POST", BAGS, {**bag, "spec": {"numbers": [1, 1.0]}})
+    assert apply(200, "numbers", spec={"text": "a"})["spec"]["numbers"] == [1, 1]

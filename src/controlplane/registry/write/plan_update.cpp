@@ -1,4 +1,6 @@
 // PUT and PATCH, also of subresources that show a part of the object.
+#include <cmath>
+
 #include "core/errors.hpp"
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
@@ -74,10 +76,20 @@ bool has_empty_field(const api::Type& type, const Value& object) {
   });
 }
 
+// Whether `v` has a number such as 1.0. It is stored as an integer, which upstream takes for
+// another value.
+bool has_whole_float(const Value& v) {
+  if (v.type() == Value::Type::number)
+    return v.as_double() == std::trunc(v.as_double()) && std::abs(v.as_double()) < 0x1p63;
+  return std::ranges::any_of(v.items(), has_whole_float) ||
+         std::ranges::any_of(v.members(), has_whole_float, &api::Member::value);
+}
+
 void update_generation(const api::Resource& resource, Value& doc, const Value& old) {
   const Strategy& strategy = strategy_of(resource);
   if (!strategy.has_generation && !strategy.raises_generation) return;
-  const bool changed = spec_differs(resource, doc, old);
+  const bool changed =
+      spec_differs(resource, doc, old) || (resource.custom && has_whole_float(doc));
   if (strategy.raises_generation ? strategy.raises_generation(doc, old, changed) : changed)
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
 }
