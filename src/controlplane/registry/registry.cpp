@@ -9,6 +9,7 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "storage/keys.hpp"
+#include "write/managed_fields.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry {
@@ -134,6 +135,8 @@ Admission* Registry::admission() const noexcept { return state_->admission; }
 
 Task<Result<Value>> Registry::admit_unstored(Operation operation, Target target, Value object,
                                              WriteContext context) {
+  if (operation == Operation::create)
+    SKIFF_CO_CHECK(track_unstored_fields(*state_->core, target, context, object));
   const AdmissionChain& chain = state_->core->chain;
   const AdmissionRequest request{.operation = operation,
                                  .target = &target,

@@ -93,3 +93,18 @@ def test_an_integer_differs_from_a_float_in_a_set(admin, apply):
     admin.expect(422, "POST", BAGS, {**bag, "spec": {"numbers": [1.0, 1.0]}})
     admin.expect(201, "POST", BAGS, {**bag, "spec": {"numbers": [1, 1.0]}})
     assert apply(200, "numbers", spec={"text": "a"})["spec"]["numbers"] == [1, 1]
+
+
+def test_requests_that_are_not_stored_have_a_manager(admin):
+    def managers(path, spec):
+        response = admin.expect(201, "POST", path + "?fieldManager=a", {"spec": spec})
+        entries = response["metadata"].get("managedFields", [])
+        return [(one["manager"], one.get("subresource"), one["fieldsV1"]) for one in entries]
+
+    assert managers(CORE + "serviceaccounts/default/token", {}) == [
+        ("a", "token", {"f:spec": {"f:expirationSeconds": {}}})
+    ]
+    assert managers("/apis/authentication.k8s.io/v1/tokenreviews", {"token": "a"}) == [
+        ("a", None, {"f:spec": {"f:token": {}}})
+    ]
+    assert managers("/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", {"namespace": "a"}) == []

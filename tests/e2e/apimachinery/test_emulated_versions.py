@@ -10,6 +10,8 @@ import pytest
 
 import upstream
 from common import ROOT, run, wait_for
+from extensions import DEFINITIONS, crd, crd_version, establish
+from manifests import manifest
 from nodes import API_ONLY, Server
 
 MINORS = range(34, 38)
@@ -334,3 +336,19 @@ def test_gates_can_be_switched(start, minor):
 )
 def test_bad_flags_are_refused(api_server, flags, message):
     assert message in api_server.refused(*flags.split())
+
+
+@pytest.mark.isolated
+@pytest.mark.parametrize("minor", [34, 36])
+def test_whether_a_status_write_owns_metadata(start, minor):
+    api = start()
+    establish(api, crd("Bag", crd_version(subresources={"status": {}})))
+    api.create(manifest("Bag", "a", "example.com/v1", spec={}))
+    api.post(api.path("servicecidrs"), "a", spec={"cidrs": ["192.0.2.0/24"]})
+
+    def owns(path):
+        patched = api.expect(200, "PATCH", path + "/status?fieldManager=labeler", {"metadata": {"labels": LABELS}})
+        return any(one["manager"] == "labeler" for one in patched["metadata"].get("managedFields", []))
+
+    assert [owns(api.path(kind, "a")) for kind in ("Bag", "servicecidr")] == [minor < 36] * 2
+    assert owns(DEFINITIONS + "/bags.example.com") == (minor >= 36)

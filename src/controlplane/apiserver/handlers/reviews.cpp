@@ -222,6 +222,7 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
   const auto review = api::edit<authorizationv1::SelfSubjectRulesReview>(doc);
+  review.metadata().clear_managed_fields();
   review.clear_status();
   const auto status = review.status();
   status.resource_rules().reset();
@@ -265,6 +266,7 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
       c.audit->token_accepted();
   } else if (kind == "SelfSubjectReview") {
     const auto review = api::edit<authenticationv1::SelfSubjectReview>(doc);
+    review.metadata().clear_managed_fields();
     review.metadata().set_creation_timestamp(format_time(env_.clock->wall()));
     const Value info = user_info(*c.user);
     review.status().set_user_info(authenticationv1::UserInfo(info));

@@ -4,6 +4,8 @@
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/scale_managers.hpp"
+#include "skiff/api/stored_json.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "storage/conversion.hpp"
@@ -13,6 +15,13 @@
 
 namespace skiff::registry {
 namespace {
+
+// Before 1.36, upstream's list for three kinds did not match what it resets.
+bool status_ignores_metadata(const api::Resource& r) {
+  if (api::release() >= api::Release{36}) return status_preserves_metadata(r);
+  if (r.custom || r.is("networking.k8s.io", "servicecidrs")) return false;
+  return status_preserves_metadata(r) || r.is("apiextensions.k8s.io", "customresourcedefinitions");
+}
 
 // Fields that this request cannot set. They are reset to their old values and gain no owner.
 std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
@@ -28,7 +37,7 @@ std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string
   }
   std::vector<std::string_view> out{"spec"};
   if (is_csr) out.push_back("status.conditions");
-  if (status_preserves_metadata(r)) out.push_back("metadata");
+  if (status_ignores_metadata(r)) out.push_back("metadata");
   if (r.is("apps", "deployments")) out.push_back("metadata.labels");
   if (r.is("", "pods")) {
     out.push_back("metadata.deletionTimestamp");
@@ -169,6 +178,26 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
   }
   plan.managed_fields = std::move(tracked);
   return {};
+}
+
+Result<void> track_unstored_fields(const Core& core, const Target& target,
+                                   const WriteContext& context, Value& doc) {
+  const api::Subresource* sub = target.resource->subresource(target.subresource);
+  const std::string api_version(api::metav1::TypeMeta(doc).api_version().view()), now = core.now();
+  api::FieldWrite write;
+  write.type = sub ? sub->type : target.resource->type;
+  write.api_version = api_version;
+  write.manager = manager_of(context);
+  write.subresource = target.subresource;
+  write.now = now;
+  return offload([&]() -> Result<void> {
+    const Value given = take_managed_fields(doc);
+    const std::string tracked = api::track_fields(write, nullptr, "", given, doc).value_or("");
+    if (tracked.empty()) return {};
+    SKIFF_TRY(const Value list, api::parse_stored_json(tracked));
+    edit_metadata(doc).set_managed_fields(api::ListView<api::metav1::ManagedFieldsEntry>(list));
+    return {};
+  });
 }
 
 Result<void> apply_configuration(const Core& core, const Target& target,

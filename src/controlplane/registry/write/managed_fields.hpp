@@ -15,6 +15,10 @@ Value take_managed_fields(Value& doc);
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan);
 
+// Sets metadata.managedFields in `doc`, a decoded review or TokenRequest.
+Result<void> track_unstored_fields(const Core& core, const Target& target,
+                                   const WriteContext& context, Value& doc);
+
 // Applies `config` to plan.replaces (null: there is no such object yet). Then plan.document is the
 // outcome, neither decoded nor defaulted.
 Result<void> apply_configuration(const Core& core, const Target& target,

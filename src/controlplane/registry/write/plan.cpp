@@ -416,7 +416,7 @@ Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& 
         return draft_create(core, write, context, plan);
       SKIFF_CHECK(decode_subresource_request(write, context));
       if (t.subresource == "eviction") return draft_eviction(core, write, plan);
-      if (t.subresource == "token") return draft_token(core, write, plan);
+      if (t.subresource == "token") return draft_token(core, write, context, plan);
       return draft_binding(core, write, context, plan);
     case Write::Type::update:
       return draft_update(core, write, context, plan);

@@ -120,7 +120,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
 Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
-Result<void> draft_token(Core& core, Write& write, Plan& plan);
+Result<void> draft_token(Core& core, Write& write, const WriteContext& context, Plan& plan);
 // plan.document is a decoded Scale whose replica count is written to plan.replaces.
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
 // Server-side apply of a Scale. Then plan.document is the resulting Scale.

@@ -203,7 +203,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
 
 }  // namespace
 
-Result<void> draft_token(Core& core, Write& write, Plan& plan) {
+Result<void> draft_token(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& target = write.target;
   plan.replaces = core.find("", "serviceaccounts", target.ns, target.name);
   if (!core.options.tokens) {
@@ -213,7 +213,9 @@ Result<void> draft_token(Core& core, Write& write, Plan& plan) {
   plan.is_object = false;
   plan.document = std::move(write.object);
   plan.finish = finish_token;
-  return {};
+  if (!TokenRequest(plan.document).spec().has_expiration_seconds())
+    api::edit<TokenRequest>(plan.document).spec().set_expiration_seconds(kDefaultTokenSeconds);
+  return track_unstored_fields(core, target, context, plan.document);
 }
 
 }  // namespace skiff::registry
