@@ -478,7 +478,7 @@ class Decoder {
     DecodeFrame here{frame, name, 0, nullptr};
     std::string path;
     append_path(&here, path);
-    unknown_->push_back("unknown field \"" + path + "\"");
+    unknown_->push_back("unknown field " + to_json(path));
   }
 
   std::vector<std::string>* unknown_;

@@ -11,7 +11,7 @@
 namespace skiff::api::custom {
 namespace {
 
-constexpr std::string_view kUnknownFieldPrefix = "unknown field \"";
+constexpr std::string_view kUnknownFieldPrefix = "unknown field ";
 
 const Type& object_meta() {
   static const Type* type = find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
@@ -100,15 +100,15 @@ class Pruner {
     }
     for (const std::string& u : unknown) {
       // `unknown field "labelz"` becomes `unknown field "metadata.labelz"`.
-      report(path_ + "." +
-             u.substr(kUnknownFieldPrefix.size(), u.size() - kUnknownFieldPrefix.size() - 1));
+      if (const auto field = parse_json(std::string_view(u).substr(kUnknownFieldPrefix.size())))
+        report(path_ + "." + field->as_string());
     }
     return {};
   }
 
   void report(const std::string& path) {
     if (can_add_report(unknown_)) {
-      unknown_->push_back(std::string(kUnknownFieldPrefix) + path + '"');
+      unknown_->push_back(std::string(kUnknownFieldPrefix) + '"' + path + '"');
     }
   }
 

@@ -1,7 +1,9 @@
 """Odd JSON and YAML in requests, and the managers of their fields. Also passes with --upstream of 1.34."""
 import pytest
 
-from extensions import DEFINITIONS, crd, crd_version, establish, object_schema
+from common import wait_for
+from extensions import DEFINITIONS, admission_rule, admission_webhook, crd, crd_version, establish, object_schema
+from extensions import webhook_configuration
 from manifests import manifest
 
 CORE, BAGS = "/api/v1/namespaces/default/", "/apis/example.com/v1/namespaces/default/bags"
@@ -108,3 +110,17 @@ def test_requests_that_are_not_stored_have_a_manager(admin):
         ("a", None, {"f:spec": {"f:token": {}}})
     ]
     assert managers("/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", {"namespace": "a"}) == []
+
+
+def test_a_warning_has_no_control_characters(admin, apply, configure):
+    def warnings(path, body):
+        return admin.request("POST", path + "?dryRun=All", body).warnings
+
+    bag = manifest("Bag", "warned", "example.com/v1")
+    bag["metadata"]["a\nb"] = 1
+    assert warnings(BAGS, bag) == []  # only built-in kinds escape the name
+    secret = manifest("Secret", "warned")
+    assert warnings(CORE + "secrets", {**secret, "a\nb": 1}) == [r'299 - "unknown field \"a\\nb\""']
+    webhook = admission_webhook(lambda path, request: {"warnings": ["a\nb", "a\x7fb", "a\x85b", "kept"]})
+    configure(webhook_configuration("Validating", "warn", webhook.client_config("/"), admission_rule("secrets")))
+    assert wait_for("the webhook", lambda: warnings(CORE + "secrets", secret)) == ['299 - "kept"']

@@ -72,7 +72,7 @@ Result<api::Value> parse_body(const Context& c, std::string_view kind,
   auto parsed = json ? parse_json_body(request.body, body_type(c.info), duplicates)
                      : api::parse_yaml_request(request.body, duplicates);
   for (std::string& d : *duplicates) {
-    if (json) d = "duplicate field \"" + d + "\"";
+    if (json) d = "duplicate field " + api::to_json(d);
   }
   if (parsed) return std::move(*parsed);
   if (parsed.error().code != Code::bad_request) return parsed.error();

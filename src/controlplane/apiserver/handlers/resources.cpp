@@ -134,7 +134,8 @@ void report_unknown_members(const Value& operations, std::vector<std::string>& p
     for (const api::Member& m : operations[i].members()) {
       if (m.name == "op" || m.name == "path" || m.name == "from" || m.name == "value") continue;
       if (problems.size() >= kMaxReports) return;
-      problems.push_back(fmt::format(R"(unknown field "[{}].{}")", i, std::string_view(m.name)));
+      problems.push_back("unknown field " +
+                         api::to_json(fmt::format("[{}].{}", i, std::string_view(m.name))));
     }
   }
 }
@@ -148,7 +149,7 @@ Result<Value> parse_patch(const http::Request& request, api::PatchType type,
     return annotate(parsed.error(), is_apply ? "error decoding YAML" : "error decoding patch");
   }
   for (std::string& d : duplicates) {
-    if (!is_apply) d = "duplicate field \"" + d + "\"";
+    if (!is_apply) d = "duplicate field " + api::to_json(d);
   }
   if (type == api::PatchType::json) {
     report_unknown_members(*parsed, duplicates);

@@ -17,17 +17,27 @@ std::string warning_header(std::string_view text) {
   std::string out = "299 - \"";
   for (const char c : text) {
     if (c == '"' || c == '\\') out += '\\';
-    out += static_cast<unsigned char>(c) < 0x20 ? ' ' : c;
+    out += c;
   }
   out += '"';
   return out;
 }
 
-// Drops duplicates. If the total exceeds 4 KB, truncates each to 256 bytes and omits the last ones.
+bool has_control_character(std::string_view text) {
+  unsigned char previous = 0;
+  return std::ranges::any_of(text, [&](unsigned char c) {
+    const bool is_c1 = std::exchange(previous, c) == 0xC2 && c < 0xA0;
+    return c < 0x20 || c == 0x7F || is_c1;
+  });
+}
+
+// Drops duplicates and, as upstream, warnings with control characters. If the total exceeds 4 KB,
+// truncates each to 256 bytes and omits the last ones.
 void add_warnings(const std::vector<std::string>& warnings, http::Headers& headers) {
   constexpr std::size_t kMaxTotalBytes = 4096, kMaxBytesEach = 256;
   std::size_t total = 0, written = 0;
   std::set<std::string_view> pending(warnings.begin(), warnings.end());
+  std::erase_if(pending, has_control_character);
   for (const std::string_view text : pending) total += text.size();
   for (std::string_view text : warnings) {
     if (pending.erase(text) == 0 || text.empty() || written >= kMaxTotalBytes) continue;
