@@ -124,3 +124,10 @@ def test_a_warning_has_no_control_characters(admin, apply, configure):
     webhook = admission_webhook(lambda path, request: {"warnings": ["a\nb", "a\x7fb", "a\x85b", "kept"]})
     configure(webhook_configuration("Validating", "warn", webhook.client_config("/"), admission_rule("secrets")))
     assert wait_for("the webhook", lambda: warnings(CORE + "secrets", secret)) == ['299 - "kept"']
+
+
+@pytest.mark.parametrize("keyword", [{"definitions": {}}, {"enum": []}])
+def test_an_empty_keyword_counts_at_the_root_of_a_schema_with_a_status(admin, keyword):
+    for code, subresources in (201, {}), (422, {"status": {}}):
+        version = crd_version({"type": "object", **keyword}, subresources=subresources)
+        admin.expect(code, "POST", DEFINITIONS + "?dryRun=All", crd("Root", version))

@@ -74,6 +74,24 @@ Result<void> on_update(Call& call, Value& doc, const Value& old) {
   return {};
 }
 
+// With a status subresource, upstream refuses these keywords at the root even if they are empty.
+void validate_undecoded(const Value& doc, api::FieldErrors& errors) {
+  const auto versions = Definition(doc).spec().versions();
+  for (std::size_t i = 0; i < versions.size(); ++i) {
+    if (!versions[i].subresources().status().is_set()) continue;
+    const Value& schema = versions[i].schema().open_apiv3_schema().json();
+    for (const std::string_view keyword :
+         {"enum", "allOf", "oneOf", "anyOf", "patternProperties", "dependencies", "definitions",
+          "x-kubernetes-list-map-keys"}) {
+      const Value& given = schema[keyword];
+      if (!given.empty() || !(given.is_array() || given.is_object())) continue;
+      errors.invalid(
+          fmt::format("spec.versions[{}].schema.openAPIV3Schema", i), keyword,
+          "is not allowed at the root of the schema if the status subresource is enabled");
+    }
+  }
+}
+
 // Until a CRD is established, its controller waits for a valid bundle.
 void validate(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) {
   const Definition crd(doc), before = api::view_or_null<Definition>(old);

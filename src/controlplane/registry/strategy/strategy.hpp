@@ -44,6 +44,9 @@ struct Strategy {
   // A new object keeps the status it came with (Node).
   bool keeps_status = false;
 
+  // Validates a whole object before decoding drops its empty lists and maps.
+  void (*validate_undecoded)(const Value& doc, api::FieldErrors& errors) = nullptr;
+
   // The following hooks work on the storage version, after decoding and defaulting. The first three
   // run after mutating admission and before validation, and set the server-managed fields.
   Result<void> (*on_create)(Call&, Value& doc) = nullptr;
@@ -96,6 +99,7 @@ namespace crds {
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void validate(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
+void validate_undecoded(const Value& doc, api::FieldErrors& errors);
 // The names of the versions in which objects of a custom resource are stored now.
 Result<std::set<std::string>> versions_in_use(const Core& core, std::string_view group,
                                               std::string_view plural);

@@ -411,6 +411,7 @@ void add_others(StrategyTable& rows) {
   crd.on_create = crds::on_create;
   crd.on_update = crds::on_update;
   crd.validate = crds::validate;
+  crd.validate_undecoded = crds::validate_undecoded;
   crd.on_delete = crd_delete;
   Strategy& api_service = with_status(rows, "apiregistration.k8s.io", "apiservices", "{}");
   api_service.on_create = api_service_create;

@@ -106,6 +106,15 @@ Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::stri
   return {};
 }
 
+Result<void> check_undecoded(const Target& target, const Value& doc) {
+  const auto validate = strategy_of(*target.resource).validate_undecoded;
+  if (!validate || !target.subresource.empty()) return {};
+  api::FieldErrors problems;
+  validate(doc, problems);
+  if (problems.empty()) return {};
+  return errors::invalid(*target.resource, api::object_meta(doc).name(), problems);
+}
+
 constexpr const char* kRepeatedOwners = ".metadata.ownerReferences: duplicate entries were removed";
 
 // Returns whether there were any.
@@ -228,6 +237,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     }
   }
   SKIFF_CHECK(check_and_set_type_meta(target, doc, kind, api_version, patch));
+  SKIFF_CHECK(check_undecoded(target, doc));
   std::vector<std::string> unknown;
   const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
   const bool applied = patch && patch->patch_type == api::PatchType::apply;
