@@ -132,7 +132,10 @@ std::size_t check_volume_sources(FieldErrors& errors, corev1::PersistentVolumeSp
     if (changed)
       errors.forbidden("spec.persistentvolumesource",
                        "spec.persistentvolumesource is immutable after creation");
-    if (++count > 1)
+    // Upstream does not check flexVolume against the sources before it, which include quobyte.
+    const bool unchecked = is_field(m, spec.flex_volume()) ||
+                           (is_field(m, spec.quobyte()) && spec.has_flex_volume() && count == 1);
+    if (++count > 1 && !unchecked)
       errors.forbidden(child("spec", m.name), "may not specify more than 1 volume type");
   }
   return count;

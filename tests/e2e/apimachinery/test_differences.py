@@ -128,9 +128,10 @@ def test_an_empty_list_raises_the_generation_of_a_network_policy(admin):
     assert labeled["metadata"]["generation"] == 2
 
 
-def test_two_volume_sources_and_a_malformed_runtime_class_are_refused(admin, either):
+def test_a_second_volume_source_and_a_malformed_runtime_class(admin):
     spec = {"capacity": {"storage": "1"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/a"}}
-    admin.post("/api/v1/persistentvolumes", "two", either(201, 422), spec={**spec, "flexVolume": {"driver": "a"}})
+    admin.post("/api/v1/persistentvolumes", "flex", spec={**spec, "flexVolume": {"driver": "a"}})
+    admin.post("/api/v1/persistentvolumes", "nfs", 422, spec={**spec, "nfs": {"server": "a", "path": "/a"}})
     admin.post(CORE + "pods", "class", 500, spec={"runtimeClassName": "a/b", "containers": CONTAINERS})
 
 
@@ -161,6 +162,21 @@ def test_the_job_status_rules_apply_to_every_client(admin):
     admin.expect(422, "PUT", jobs + "/a/status", job)
     controller = {"Impersonate-User": "system:serviceaccount:kube-system:job-controller"}
     admin.expect(422, "PUT", jobs + "/a/status", job, headers=controller)
+
+
+def test_a_group_cannot_be_impersonated_without_a_user(admin, either):
+    admin.expect(either(500, 400), "GET", "/api/v1/pods", headers={"Impersonate-Group": "a"})
+
+
+def test_a_repeated_label_key_of_a_pod_is_refused(admin, either):
+    def post(code, keys, **selector):
+        term = {"topologyKey": "a", "labelSelector": selector, "matchLabelKeys": keys}
+        affinity = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+        spec = {"containers": CONTAINERS, "affinity": affinity}
+        admin.post(CORE + "pods?dryRun=All", "keys", code, metadata={"labels": {"a": "b"}}, spec=spec)
+
+    post(422, ["a", "a"])
+    post(either(422, 201), ["a"], matchExpressions=[{"key": "a", "operator": "In", "values": ["b"]}])
 
 
 def test_anonymous_requests_are_unauthenticated(admin, either):

@@ -60,13 +60,15 @@ void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, s
   constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
   if (!term.view().has_label_selector()) return;
   const auto expressions = term.label_selector().match_expressions();
+  const Value given = keys.empty() ? Value() : expressions.view().json();
   for (const auto& key : keys) {
     if (!labels.contains(key)) continue;
     if (expressions.view().size() > kMaxExpressions) return;
     api::Document<api::metav1::LabelSelectorRequirement> requirement;
     requirement.edit().set_key(key).set_operator(op).values().add(labels[key]);
     // A pod that is created again from an export already has it.
-    if (!expressions.view().contains(*requirement)) expressions.add(std::move(requirement));
+    if (!api::ListView<api::metav1::LabelSelectorRequirement>(given).contains(*requirement))
+      expressions.add(std::move(requirement));
   }
 }
 
