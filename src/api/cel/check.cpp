@@ -52,7 +52,7 @@ TypePtr type_named(std::string_view name) {
       {"net.CIDR", "cidr"}};
   for (const auto& [known, spelling] : kNames)
     if (known == name) return parse_type(spelling);
-  return nullptr;
+  return name == "google.protobuf.Empty" ? message_type(name)->value : nullptr;
 }
 
 // 0.1.0 accepted the name of a library as a value.
@@ -182,6 +182,12 @@ class Checker {
   // Selecting from an optional yields an optional.
   TypePtr select(Node& n) {
     std::string qualified = qualified_name(n);
+    if (qualified == "google.protobuf.NullValue.NULL_VALUE") {
+      n.type = Node::Type::literal;
+      n.literal = Data(std::int64_t{0});
+      n.children.clear();
+      return plain_type(Kind::integer);
+    }
     if (TypePtr type = type_named(qualified))
       return type_literal(n, std::move(qualified), std::move(type));
     const TypePtr from = types_.current(run(*n.children[0]));

@@ -457,6 +457,8 @@ std::string type_name(const Data& d) {
       return "kubernetes.Semver";
     case Opaque::Kind::format:
       return "kubernetes.NamedFormat";
+    case Opaque::Kind::empty:
+      return "google.protobuf.Empty";
     default:
       return "kubernetes.authorization.Authorizer";
   }

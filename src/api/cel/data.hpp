@@ -66,6 +66,7 @@ struct Opaque {
     format,
     authorizer,
     decision,
+    empty,    // google.protobuf.Empty
     invalid,  // a document's value that does not fit its schema; reading it fails with `text`
   };
   Kind kind = Kind::quantity;

@@ -169,7 +169,7 @@ bool is_zero(const Data& d) {
   if (const auto* json = d.get<Json>(); json && json->schema) return false;  // as upstream
   if (is_list(d) || is_map(d) || d.is<std::string>() || d.is<Bytes>()) return size_of(d) == 0;
   return d.is_null() || equal(d, Data(0.0)) || equal(d, Data(false)) ||
-         equal(d, Data(DurationValue{}));
+         equal(d, Data(DurationValue{})) || opaque_of(d, Opaque::Kind::empty);
 }
 
 Result<Data> optional_of_non_zero(EvalContext&, Arguments a) {

@@ -1,5 +1,5 @@
-// Literals of protobuf's well-known messages, such as google.protobuf.Int32Value{value: 1}. Each
-// stands for a plain value.
+// Literals of protobuf's well-known messages, such as google.protobuf.Int32Value{value: 1}. All but
+// Empty stand for a plain value.
 #pragma once
 
 #include <span>

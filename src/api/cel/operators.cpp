@@ -16,7 +16,9 @@ Error overflow() { return evaluation_error("integer overflow"); }
 // Kubernetes' own kinds of values refuse to be compared with others.
 Result<Data> equals(EvalContext&, Arguments a) {
   const auto* json = a[0].get<Json>();
-  const bool is_strict = a[0].is<std::shared_ptr<const Opaque>>() || (json && json->schema);
+  const bool is_strict =
+      (a[0].is<std::shared_ptr<const Opaque>>() && !opaque_of(a[0], Opaque::Kind::empty)) ||
+      (json && json->schema);
   if (is_strict && !a[1].is_null() && type_name(a[0]) != type_name(a[1])) return no_overload();
   return Data(equal(a[0], a[1]));
 }

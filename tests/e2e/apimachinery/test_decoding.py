@@ -131,3 +131,31 @@ def test_an_empty_keyword_counts_at_the_root_of_a_schema_with_a_status(admin, ke
     for code, subresources in (201, {}), (422, {"status": {}}):
         version = crd_version({"type": "object", **keyword}, subresources=subresources)
         admin.expect(code, "POST", DEFINITIONS + "?dryRun=All", crd("Root", version))
+
+
+def packed(name, content):
+    return f"google.protobuf.Any{{type_url: 'a/google.protobuf.{name}', value: b'{content}'}}"
+
+
+def test_cel_builds_any_and_empty(admin):
+    def status(rule):  # which is evaluated for the default
+        field = {**TEXT, "default": "a", "x-kubernetes-validations": [{"rule": rule}]}
+        return admin.request(
+            "POST", DEFINITIONS + "?dryRun=All", crd("Rule", crd_version(object_schema(a=field)))
+        ).status
+
+    empty = "google.protobuf.Empty"
+    true = [
+        f"type({empty}{{}}) == {empty} && !(dyn({empty}{{}}) == 1)",
+        f"!optional.ofNonZeroValue({empty}{{}}).hasValue()",
+        "google.protobuf.NullValue.NULL_VALUE == 0",
+        f"type({packed('Empty', '')}) == {empty}",
+        packed("Int32Value", r"\x08\xff\xff\xff\xff\x0f\x10\x01") + " == -1",
+        packed("FloatValue", r"\x0d\x00\x00\xc0\x3f") + " == 1.5",
+        packed("StringValue", "") + " == ''",
+        packed("Duration", r"\x08\x01\x08\x02") + " == duration('2s')",
+        packed("Struct", r"\x0a\x0b\x0a\x01a\x12\x06\x32\x04\x0a\x02\x20\x01") + " == {'a': [true]}",
+    ]
+    assert [rule for rule in true if status(rule) != 201] == []
+    invalid = ["google.protobuf.Any{}", packed("Other", ""), packed("Int32Value", r"\x08"), empty + "{a: 1}"]
+    assert [value for value in invalid if status(f"type({value}) != bytes") != 422] == []
