@@ -35,6 +35,16 @@ bool is_read(const Attributes& a) {
   return a.verb == "get" || a.verb == "list" || a.verb == "watch";
 }
 
+std::set<std::string> driver_secrets(corev1::PersistentVolume volume) {
+  const auto csi = volume.spec().csi();
+  std::set<std::string> out;
+  for (const auto ref :
+       {csi.node_publish_secret_ref(), csi.node_stage_secret_ref(), csi.node_expand_secret_ref()}) {
+    if (!ref.name().empty()) out.insert(fmt::format("{}/{}", ref.namespace_(), ref.name()));
+  }
+  return out;
+}
+
 }  // namespace
 
 api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
@@ -56,18 +66,50 @@ std::string NodeAuthorizer::node_of(const registry::User& user) {
 
 void NodeAuthorizer::apply(NodeReferences& uses, const store::Item& pod, bool erased) {
   if (const auto old = uses.by_pod.find(pod.key); old != uses.by_pod.end()) {
-    for (const std::string& reference : old->second) {
-      const auto at = uses.count.find(reference);
-      if (--at->second == 0) uses.count.erase(at);
+    for (auto* entry : old->second) {
+      if (--entry->second == 0) uses.count.erase(uses.count.find(entry->first));
     }
     uses.by_pod.erase(old);
   }
   if (erased) return;
   const auto parsed = registry::parse_item(pod);
   if (!parsed) return;
-  std::vector<std::string> now = api::referenced_objects(*parsed);
-  for (const std::string& reference : now) ++uses.count[reference];
-  uses.by_pod.emplace(pod.key, std::move(now));
+  auto& entries = uses.by_pod[pod.key];
+  for (std::string& reference : api::referenced_objects(*parsed)) {
+    entries.push_back(&*uses.count.try_emplace(std::move(reference), 0).first);
+    ++entries.back()->second;
+  }
+}
+
+void NodeAuthorizer::apply(VolumeSecrets& index, const store::Item& volume, bool erased) {
+  if (const auto old = index.by_volume.extract(volume.key)) {
+    for (const std::string& secret : old.mapped().secrets) {
+      auto& claims = index.claims.at(secret);
+      claims.erase(claims.find(old.mapped().claim));
+      if (claims.empty()) index.claims.erase(secret);
+    }
+  }
+  if (erased) return;
+  const auto parsed = registry::parse_item(volume);
+  if (!parsed) return;
+  const corev1::PersistentVolume view(*parsed);
+  const auto claim = view.spec().claim_ref();
+  VolumeSecrets::Volume now{{claim.namespace_(), claim.name()}, driver_secrets(view)};
+  for (const std::string& secret : now.secrets) index.claims[secret].insert(now.claim);
+  if (!now.secrets.empty()) index.by_volume.emplace(volume.key, std::move(now));
+}
+
+NodeAuthorizer::VolumeSecrets& NodeAuthorizer::refresh_volumes() {
+  if (!volume_secrets_)
+    volume_secrets_.emplace(VolumeSecrets{{store_, "/core/persistentvolumes/"}});
+  VolumeSecrets& index = *volume_secrets_;
+  const auto clear = [&] {
+    index.by_volume.clear();
+    index.claims.clear();
+  };
+  index.volumes.catch_up(clear,
+                         [&](const store::Item& item, bool erased) { apply(index, item, erased); });
+  return index;
 }
 
 NodeAuthorizer::NodeReferences& NodeAuthorizer::refresh(const std::string& node) {
@@ -116,22 +158,16 @@ bool NodeAuthorizer::may_access_volume(const std::string& node, const Attributes
 
 bool NodeAuthorizer::is_volume_secret(const std::string& node, const std::string& ns,
                                       const std::string& name) {
-  constexpr std::string_view kClaims = "persistentvolumeclaims/";
-  if (ns.empty() || name.empty()) return false;
-  for (const auto& [reference, count] : refresh(node).count) {
-    if (!reference.starts_with(kClaims)) continue;
-    const std::size_t slash = reference.find('/', kClaims.size());
-    const api::ObjectPtr volume =
-        bound_volume(store_, reference.substr(kClaims.size(), slash - kClaims.size()),
-                     reference.substr(slash + 1));
-    if (!volume) continue;
-    const auto csi = corev1::PersistentVolume(volume->root()).spec().csi();
-    for (const auto ref : {csi.node_publish_secret_ref(), csi.node_stage_secret_ref(),
-                           csi.node_expand_secret_ref()}) {
-      if (ref.name() == name && ref.namespace_() == ns) return true;
-    }
-  }
-  return false;
+  const std::string secret = ns + "/" + name;
+  const VolumeSecrets& index = refresh_volumes();
+  const auto claims = index.claims.find(secret);
+  if (ns.empty() || claims == index.claims.end()) return false;
+  return std::ranges::any_of(claims->second, [&](const api::NamespacedName& claim) {
+    if (!uses(node, "persistentvolumeclaims", claim.ns, claim.name)) return false;
+    // Several volumes can name one claim, which is bound to at most one of them.
+    const api::ObjectPtr volume = bound_volume(store_, claim.ns, claim.name);
+    return volume && driver_secrets(corev1::PersistentVolume(volume->root())).contains(secret);
+  });
 }
 
 bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Attributes& a) {
@@ -163,6 +199,7 @@ bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
   if (a.group == "coordination.k8s.io") {
     // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
     if (nodes_.contains(node)) refresh(node);
+    if (volume_secrets_) refresh_volumes();
     return a.ns == kNodeLeaseNamespace &&
            (a.name == node || (a.name.empty() && a.verb == "create"));
   }

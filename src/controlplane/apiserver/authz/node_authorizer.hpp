@@ -6,6 +6,7 @@
 // for reading pods.
 #pragma once
 
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -45,11 +46,25 @@ class NodeAuthorizer {
   // then updated from the store's changes.
   struct NodeReferences {
     store::Mirror pods;
-    std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key
-    std::unordered_map<std::string, std::size_t> count;
+    using Counts = std::unordered_map<std::string, std::size_t>;
+    Counts count;
+    std::unordered_map<std::string, std::vector<Counts::value_type*>> by_pod;  // by the pod's key
+  };
+  // The Secrets that PersistentVolumes name for their storage drivers, as "NAMESPACE/NAME".
+  struct VolumeSecrets {
+    store::Mirror volumes;
+    struct Volume {
+      api::NamespacedName claim;
+      std::set<std::string> secrets;
+    };
+    std::unordered_map<std::string, Volume> by_volume;  // by the volume's key
+    // For each Secret, the claims that its volumes name.
+    std::unordered_map<std::string, std::multiset<api::NamespacedName>> claims;
   };
   NodeReferences& refresh(const std::string& node);
   static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
+  VolumeSecrets& refresh_volumes();
+  static void apply(VolumeSecrets& index, const store::Item& volume, bool erased);
   bool uses(const std::string& node, std::string_view resource, const std::string& ns,
             const std::string& name);
   bool may_access_pod(const std::string& node, const Attributes& a) const;
@@ -62,6 +77,7 @@ class NodeAuthorizer {
   store::Store& store_;
   std::vector<NodeReadRule> read_rules_;
   std::unordered_map<std::string, NodeReferences> nodes_;
+  std::optional<VolumeSecrets> volume_secrets_;  // built on first use
 };
 
 // The PersistentVolume that is bound to the claim, or null. Both must name each other, because a
