@@ -129,8 +129,7 @@ class IngressFeature final : public Feature {
   }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api_server) override {
-    api_server.node_read_rules.emplace_back(
-        std::bind_front(is_needed_by_nodes, std::cref(server.registry.store())));
+    api_server.node_read_rules.push_back(make_node_read_rule(server.registry.store()));
     return {};
   }
 

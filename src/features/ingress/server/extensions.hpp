@@ -3,6 +3,7 @@
 
 #include "config/route.hpp"
 #include "skiff/api/controller/controller.hpp"
+#include "skiff/controlplane/apiserver/extensions.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/controlplane/registry/extensions.hpp"
 #include "skiff/storage/store/store.hpp"
@@ -32,10 +33,9 @@ std::shared_ptr<registry::AdmissionPlugin> make_warning_plugin(const store::Stor
 std::shared_ptr<registry::AdmissionPlugin> make_host_claim_plugin(const Clock& clock,
                                                                   const store::Store& store);
 
-// Whether the built-in proxy uses this object for an Ingress or for the Gateway API, with a
-// ReferenceGrant if the reference is from another namespace. `resource` is "secrets" or
-// "configmaps". Use only on the event loop.
-bool is_needed_by_nodes(const store::Store& store, std::string_view resource, const std::string& ns,
-                        const std::string& name);
+// Lets nodes read the Secrets and ConfigMaps that the built-in proxy uses for an Ingress or for the
+// Gateway API, with a ReferenceGrant if the reference is from another namespace. `store` must
+// outlive the rule's last call.
+apiserver::NodeReadRule make_node_read_rule(store::Store& store);
 
 }  // namespace skiff::ingress
