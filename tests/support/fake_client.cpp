@@ -309,6 +309,7 @@ Result<ObjectPtr> FakeClient::write_now(Write write) {
 }
 
 Task<Result<ObjectPtr>> FakeClient::get(Ref ref) {
+  ++gets;
   co_await yield();
   co_return current(ref);
 }

@@ -61,6 +61,7 @@ class FakeClient final : public client::Client {
   std::size_t writes = 0;   // accepted
   std::size_t batches = 0;  // calls of batch()
   std::size_t lists = 0;
+  std::size_t gets = 0;
 
  private:
   struct Stream;

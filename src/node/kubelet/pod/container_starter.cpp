@@ -154,9 +154,13 @@ Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string nam
 // Pulls and mounts the images that the container uses as volumes. Returns the first failure.
 Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string name) {
   const PodPtr pod = pod_.ptr();
+  std::set<std::string_view> pending;
+  for (const auto volume : pod->spec().volumes()) {
+    if (volume.has_image()) pending.insert(volume.name());
+  }
   for (const auto mount : find_container(*pod, name).volume_mounts()) {
     const auto& volume = mount.name();
-    if (!find_named(pod->spec().volumes(), volume).has_image()) continue;
+    if (pending.erase(volume) == 0) continue;
     if (!ctx_.puller.has_layer_directories()) {
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
                           TimePoint::max()};
@@ -201,6 +205,8 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
                                                                      runtime::Image image) {
   const corev1::Container container = find_container(*pod, name);
   EnvironmentSources sources = ctx_.sources(sandbox_.ip(), sandbox_.second_ip());
+  sources.services = ctx_.services.in_namespace(pod->ns());
+  if (auto api = ctx_.services.get("default", "kubernetes")) sources.services.push_back(api);
   sources.max_bytes = environments_.reserve(name);
   const Result<Environment> environment =
       co_await make_environment(pod, name, std::move(sources), &ctx_.objects);

@@ -46,6 +46,7 @@ struct Context {
   std::function<PodWorkers()> workers = [] { return PodWorkers(); };
   bool rejects_for_shutdown = false;
 
+  // Without the Services, which volumes do not need.
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {
     EnvironmentSources out;
     out.pod_ip = pod_ip;
@@ -53,7 +54,6 @@ struct Context {
     out.host_ip = options.node_ip;
     out.second_host_ip = options.second_node_ip;
     out.node_allocatable = allocatable;
-    out.services = services.list();
     out.read_file = [&files = volumes](PodPtr pod, std::string volume, std::string path) {
       return files.read_file(std::move(pod), std::move(volume), std::move(path));
     };

@@ -14,6 +14,18 @@
 namespace skiff::kubelet {
 namespace {
 
+std::size_t variable_bytes(std::string_view name, std::string_view value) {
+  constexpr std::size_t kOverhead = 32;
+  return name.size() + value.size() + kOverhead;
+}
+
+Error oversized_environment(std::size_t max_bytes) {
+  const bool reduced = max_bytes < kMaxExpandedBytes;
+  return invalid(fmt::format(
+      "failed to build the environment: it exceeds {}; use a volume for large data",
+      reduced ? fmt::format("the {} KiB left for this pod", max_bytes >> 10U) : "8 MiB"));
+}
+
 std::string upper_name(const std::string& service) {
   std::string out = upper(service);
   std::ranges::replace(out, '-', '_');
@@ -21,16 +33,17 @@ std::string upper_name(const std::string& service) {
 }
 
 // {SVC}_SERVICE_HOST and the variables of Docker's old links, as every kubelet still sets them.
-void add_service(Environment& env, corev1::Service service) {
+template <class Put>
+void for_each_link(corev1::Service service, const Put& put) {
   const auto& ip = service.spec().cluster_ip();
   const std::string prefix = upper_name(service.name());
   const auto ports = service.spec().ports();
-  env.put(prefix + "_SERVICE_HOST", ip);
+  put(prefix + "_SERVICE_HOST", ip);
   if (ports.empty()) return;
-  env.put(prefix + "_SERVICE_PORT", fmt::to_string(ports[0].port()));
+  put(prefix + "_SERVICE_PORT", fmt::to_string(ports[0].port()));
   for (const auto p : ports) {
     if (p.name().empty()) continue;
-    env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), fmt::to_string(p.port()));
+    put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), fmt::to_string(p.port()));
   }
   const std::string host = bracket_host(ip);
   for (std::size_t i = 0; i < ports.size(); ++i) {
@@ -39,15 +52,15 @@ void add_service(Environment& env, corev1::Service service) {
     const std::string number = fmt::to_string(ports[i].port());
     const std::string url = scheme + "://" + host + ":" + number;
     const std::string port_prefix = prefix + "_PORT_" + number + "_" + protocol;
-    if (i == 0) env.put(prefix + "_PORT", url);
-    env.put(port_prefix, url);
-    env.put(port_prefix + "_PROTO", scheme);
-    env.put(port_prefix + "_PORT", number);
-    env.put(port_prefix + "_ADDR", ip);
+    if (i == 0) put(prefix + "_PORT", url);
+    put(port_prefix, url);
+    put(port_prefix + "_PROTO", scheme);
+    put(port_prefix + "_PORT", number);
+    put(port_prefix + "_ADDR", ip);
   }
 }
 
-void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
+Result<void> add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
   const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
   const auto& ns = pod.ns();
   std::map<std::string_view, corev1::Service> by_name;  // the pod's namespace takes precedence
@@ -58,7 +71,20 @@ void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& s
     if (links && service->ns() == ns) by_name.insert_or_assign(name, *service);
     if (service->ns() == "default" && name == "kubernetes") by_name.emplace(name, *service);
   }
-  for (const auto& [name, service] : by_name) add_service(env, service);
+  // Their size does not depend on that of the pod, so it is known before any is stored.
+  Budget bytes(env.max_bytes());
+  for (const auto& entry : by_name) {
+    for_each_link(entry.second, [&](const std::string& name, const std::string& value) {
+      bytes.spend(variable_bytes(name, value));
+    });
+    if (!bytes.exceeded()) continue;
+    Error error = oversized_environment(env.max_bytes());
+    error.message += ", or set enableServiceLinks to false";
+    return error;
+  }
+  for (const auto& entry : by_name)
+    for_each_link(entry.second, std::bind_front(&Environment::put, &env));
+  return {};
 }
 
 // The text of a value in the `data` of a ConfigMap or a Secret.
@@ -71,24 +97,78 @@ bool is_env_name(std::string_view name) {
   return !name.empty() && name.find('=') == std::string_view::npos;
 }
 
-// Reads each ConfigMap and Secret once for a run of references to it.
-struct SourceReader {
-  ObjectCache* cache;
-  std::string ns;  // the pod's
-  std::string resource, name;
-  Result<ObjectPtr> object = Error{};
+// Reads each ConfigMap and Secret of a container once, however often and in whichever order it is
+// named. Keeps only the entries that the container uses, so it holds no more than the environment.
+class SourceReader {
+ public:
+  using Entries = std::map<std::string, std::string, std::less<>>;
 
-  // Null if the object is missing and `optional`.
-  Task<Result<ObjectPtr>> get(client::Ref ref, bool optional) {
-    if (ref.resource != resource || ref.name != name) {
-      object = co_await cache->get(ref);
-      resource = ref.resource;
-      name = ref.name;
+  // `container` must outlive the reader.
+  SourceReader(ObjectCache* cache, std::string ns, corev1::Container container,
+               std::size_t max_bytes)
+      : cache_(cache), ns_(std::move(ns)), max_bytes_(max_bytes), bytes_(max_bytes) {
+    using corev1::ConfigMap, corev1::Secret;
+    for (const auto from : container.env_from()) {
+      if (from.has_config_map_ref()) source<ConfigMap>(from.config_map_ref().name()).whole = true;
+      if (from.has_secret_ref()) source<Secret>(from.secret_ref().name()).whole = true;
     }
-    if (object) co_return object;
-    if (optional && object.error().code == Code::not_found) co_return ObjectPtr();
-    co_return invalid(object.error().message);
+    for (const auto variable : container.env()) {
+      if (const auto ref = variable.value_from().config_map_key_ref(); ref.is_set())
+        source<ConfigMap>(ref.name()).keys.insert(ref.key());
+      if (const auto ref = variable.value_from().secret_key_ref(); ref.is_set())
+        source<Secret>(ref.name()).keys.insert(ref.key());
+    }
   }
+
+  const std::string& ns() const { return ns_; }
+
+  // Null if the object is missing and the reference is optional.
+  template <class Kind, class Reference>
+  Task<Result<const Entries*>> get(Reference ref) {
+    Source& known = source<Kind>(ref.name());
+    if (known.missing && ref.optional()) co_return static_cast<const Entries*>(nullptr);
+    if (!known.entries) {
+      const Result<ObjectPtr> object =
+          co_await cache_->get(client::ref_of<Kind>().at(ns_, ref.name()));
+      known.missing = !object && object.error().code == Code::not_found;
+      if (known.missing && ref.optional()) co_return static_cast<const Entries*>(nullptr);
+      if (!object) co_return invalid(object.error().message);
+      SKIFF_CO_TRY(known.entries, used_entries(Kind((*object)->root()), known));
+    }
+    co_return static_cast<const Entries*>(&*known.entries);
+  }
+
+ private:
+  struct Source {
+    bool whole = false;
+    bool missing = false;
+    std::set<std::string_view> keys;
+    std::optional<Entries> entries;
+  };
+
+  template <class Kind>
+  Source& source(std::string_view name) {
+    return (std::is_same_v<Kind, corev1::Secret> ? secrets_ : config_maps_)[name];
+  }
+
+  template <class Kind>
+  Result<Entries> used_entries(Kind object, const Source& use) {
+    Entries out;
+    for (const auto [key, value] : object.data()) {
+      if (!use.whole && !use.keys.contains(key)) continue;
+      SKIFF_TRY(std::string text, entry_text(object, value));
+      if (!bytes_.spend(variable_bytes(use.whole ? key : std::string_view(), text)))
+        return oversized_environment(max_bytes_);
+      out.emplace(key, std::move(text));
+    }
+    return out;
+  }
+
+  ObjectCache* cache_;
+  std::string ns_;
+  std::size_t max_bytes_;
+  Budget bytes_;
+  std::map<std::string_view, Source> config_maps_, secrets_;
 };
 
 // envFrom. `Kind` is ConfigMap or Secret, and `ref` the reference to one, which may be absent.
@@ -96,15 +176,12 @@ template <class Kind, class Reference>
 Task<Result<void>> add_all_keys(Environment* env, Reference ref, const api::String* prefix,
                                 SourceReader* objects) {
   if (!ref.is_set()) co_return Result<void>();
-  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
-  SKIFF_CO_TRY(const ObjectPtr object, co_await objects->get(target, ref.optional()));
-  if (!object) co_return Result<void>();
-  const Kind source(object->root());
-  for (const auto [key, value] : source.data()) {
-    const std::string name = *prefix + std::string(key);
+  SKIFF_CO_TRY(const SourceReader::Entries* entries, co_await objects->get<Kind>(ref));
+  if (entries == nullptr) co_return Result<void>();
+  for (const auto& [key, text] : *entries) {
+    const std::string name = *prefix + key;
     if (!is_env_name(name)) continue;
-    SKIFF_CO_TRY(std::string text, entry_text(source, value));
-    env->put(name, std::move(text));
+    env->put(name, text);
     SKIFF_CO_CHECK(env->check_size());
   }
   co_return Result<void>();
@@ -113,16 +190,13 @@ Task<Result<void>> add_all_keys(Environment* env, Reference ref, const api::Stri
 // configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
 template <class Kind, class Selector>
 Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* objects) {
-  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
-  SKIFF_CO_TRY(const ObjectPtr object, co_await objects->get(target, ref.optional()));
-  if (!object) co_return std::optional<std::string>();
-  if (const Kind source(object->root()); source.data().contains(ref.key())) {
-    SKIFF_CO_TRY(std::string text, entry_text(source, source.data()[ref.key()]));
-    co_return std::optional<std::string>(std::move(text));
-  }
+  SKIFF_CO_TRY(const SourceReader::Entries* entries, co_await objects->get<Kind>(ref));
+  if (entries == nullptr) co_return std::optional<std::string>();
+  if (const auto found = entries->find(std::string_view(ref.key())); found != entries->end())
+    co_return std::optional<std::string>(found->second);
   if (ref.optional()) co_return std::optional<std::string>();
   co_return invalid(fmt::format("couldn't find key {} in {} {}/{}", ref.key(), Kind::kResource.kind,
-                                objects->ns, ref.name()));
+                                objects->ns(), ref.name()));
 }
 
 // fileKeyRef: what an earlier container wrote into a volume.
@@ -163,8 +237,7 @@ Environment::Environment(std::initializer_list<Variable> variables) {
 }
 
 void Environment::put(const std::string& name, std::string value) {
-  constexpr std::size_t kOverhead = 32;
-  bytes_.spend(name.size() + value.size() + kOverhead);
+  bytes_.spend(variable_bytes(name, value));
   const auto [it, added] = positions_.try_emplace(name, variables_.size());
   if (added) variables_.emplace_back(name, "");
   variables_[it->second].second = std::move(value);
@@ -177,10 +250,7 @@ const std::string* Environment::find(std::string_view name) const {
 
 Result<void> Environment::check_size() const {
   if (!bytes_.exceeded()) return {};
-  const bool reduced = max_bytes_ < kMaxExpandedBytes;
-  return invalid(fmt::format(
-      "failed to build the environment: it exceeds {}; use a volume for large data",
-      reduced ? fmt::format("the {} KiB left for this pod", max_bytes_ >> 10U) : "8 MiB"));
+  return oversized_environment(max_bytes_);
 }
 
 std::size_t EnvironmentBudget::reserve(const std::string& container) {
@@ -313,13 +383,13 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
 
 Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
                                            EnvironmentSources sources, ObjectCache* cache) {
-  SourceReader reader{cache, pod->ns()};
   const corev1::Container spec = find_container(*pod, container);
   if (!spec.is_set()) co_return invalid("container " + container + " not found");
+  SourceReader reader(cache, pod->ns(), spec, sources.max_bytes);
   Environment env(sources.max_bytes);
   Budget expanded(sources.max_bytes);
   // Service variables can be referenced as $(NAME) and overridden by the container.
-  add_services(env, *pod, sources);
+  SKIFF_CO_CHECK(add_services(env, *pod, sources));
   for (const auto source : spec.env_from()) {
     const api::String* prefix = &source.prefix();
     SKIFF_CO_CHECK(

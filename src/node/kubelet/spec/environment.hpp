@@ -23,7 +23,7 @@ inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
 struct EnvironmentSources {
   std::string pod_ip, second_pod_ip;  // the second: of the other family, or ""
   std::string host_ip, second_host_ip;
-  std::vector<Ptr<corev1::Service>> services;           // of all namespaces
+  std::vector<Ptr<corev1::Service>> services;           // may include those of other namespaces
   std::map<std::string, std::string> node_allocatable;  // resourceFieldRef without a limit
   // fileKeyRef: a file in one of the pod's volumes; not_found when there is none.
   std::function<Task<Result<std::string>>(PodPtr pod, std::string volume, std::string path)>

@@ -145,6 +145,19 @@ TEST_CASE("variables from ConfigMaps and Secrets") {
     INFO(row.what);
     CHECK(f.of(row.container) == row.result);
   }
+
+  // Each object is read once, in whichever order it is named.
+  std::string from, env;
+  for (int i = 0; i < 10; ++i) {
+    from += "{secretRef: {name: s}}, {secretRef: {name: z, optional: true}},";
+    env +=
+        "{name: X, valueFrom: {configMapKeyRef: {name: c, key: k}}},"
+        "{name: W, valueFrom: {secretKeyRef: {name: s, key: k}}},";
+  }
+  f.api.gets = 0;
+  CHECK(f.of("{name: a, envFrom: [" + from + "], env: [" + env + "]}") ==
+        "k=secret\nX=v\nW=secret\n");
+  CHECK(f.api.gets == 3);
 }
 
 TEST_CASE("variables of services") {
@@ -170,6 +183,8 @@ TEST_CASE("variables of services") {
   CHECK(f.of("{name: a}], enableServiceLinks: false, x: [", sources).empty());
   sources.services = {service("default", "six", "{clusterIP: 'fd00::9', ports: [{port: 80}]}")};
   CHECK(f.of("{name: a}", sources).find("\nSIX_PORT=tcp://[fd00::9]:80\n") != std::string::npos);
+  sources.max_bytes = 100;
+  CHECK(f.of("{name: a}", sources).ends_with("set enableServiceLinks to false"));
 }
 
 TEST_CASE("labels and annotations as the downward API's files") {
