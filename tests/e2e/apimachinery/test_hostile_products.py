@@ -671,3 +671,43 @@ def test_many_mounts_and_devices_are_validated(load):
     }
     volumes = [{"name": "v"}, {"name": "d", "persistentVolumeClaim": {"claimName": "a"}}]
     load.dry_run("pods", "a", 422, spec={"containers": [container], "volumes": volumes})
+
+
+@contextlib.contextmanager
+def little_memory(load, mib):
+    """Checks by how much the server's resident memory rises meanwhile."""
+    pid = load.server.process.pid
+    with open(f"/proc/{pid}/clear_refs", "w") as file:
+        file.write("5")  # resets the peak
+    before = peak_kib(pid)
+    yield
+    assert SANITIZER or (peak_kib(pid) - before) >> 10 < mib
+
+
+@pytest.mark.full
+def test_a_node_with_many_references_may_read_many_secrets(load):
+    for n in range(4):
+        sources = [{"secretRef": {"name": f"s{n}-{i}"}} for i in range(30_000)]
+        container = {"name": "c", "image": "absent", "imagePullPolicy": "Never", "envFrom": sources}
+        load.create("pods", f"sources-{n}", spec={"containers": [container]})
+        load.wait_for_text("pods", f"sources-{n}", "ErrImageNeverPull")
+    for n in range(2):
+        tls = [{"secretName": f"t{n}-{i:03}", "hosts": [f"h{n}-{i}.test"]} for i in range(1000)]
+        load.create("ingresses", f"tls-{n}", spec={"rules": [{"host": "a.test"}], "tls": tls})
+    load.wait_for_log(f"{NAMESPACE}/t1-999")
+
+
+@pytest.mark.full
+def test_long_paths_are_refused_before_they_are_split(load):
+    path = "a/" * 600_000 + "a"
+    mount, volume = {"name": "v", "mountPath": "/v"}, {"name": "v", "emptyDir": {}}
+    items = {"name": "v", "downwardAPI": {"items": [{"path": path, "fieldRef": {"fieldPath": "metadata.name"}}]}}
+    cases = {
+        "message": ({"terminationMessagePath": path}, volume),
+        "sub-path": ({"volumeMounts": [{**mount, "subPath": path}]}, volume),
+        "item": ({"volumeMounts": [mount]}, items),
+    }
+    with little_memory(load, 100):
+        for name, (fields, source) in cases.items():
+            load.create("pods", name, spec={"containers": [{**CONTAINER, **fields}], "volumes": [source]})
+            load.api.wait_event(name, text="is longer than 4095 bytes")

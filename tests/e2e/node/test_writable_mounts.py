@@ -1,5 +1,6 @@
 """Every writable mount in a container's mount table is bounded, or counts against the pod's ephemeral-storage limit.
 The node's runtime directory is a small tmpfs, like /run on a small device."""
+import os
 import shutil
 
 import pytest
@@ -31,7 +32,7 @@ TABLE = (
 @pytest.fixture(scope="module")
 def server():
     server = Server()
-    mount_tmpfs(server.state, "size=16m")
+    mount_tmpfs(server.state, "size=16m,nr_inodes=8192")
     server.start_node().load(name=IMAGE, Volumes={"/declared": {}})
     return server
 
@@ -103,3 +104,19 @@ def test_large_secrets_leave_room_for_other_pods(server, api):
     check_refused("verbose", containers=readers(4, "large"))
     check_refused("numerous", containers=readers(30, "medium"))
     start_pods(api, pod("later"))
+
+
+@pytest.mark.isolated
+def test_directories_leave_inodes_for_other_pods(server, api):
+    def downward(paths):
+        return {"downwardAPI": {"items": [{"path": p, "fieldRef": {"fieldPath": "metadata.name"}} for p in paths]}}
+
+    deep = [f"d{i}/" + "a/" * 200 + "file" for i in range(50)]
+    api.create(pod_with("items", downward(deep)))
+    api.wait_event("items", text="too little free space")
+    mounts = [mounted("/v", "v"), *(mounted("/v/" + path, "inner") for path in deep)]
+    volumes = [{"name": "v", **downward(["name"])}, {"name": "inner", "emptyDir": {}}]
+    api.create(busybox_pod("mounts", container={"volumeMounts": mounts}, volumes=volumes))
+    api.wait_event("mounts", text="too little free space")
+    assert os.statvfs(server.state).f_favail > 4000
+    start_pods(server.api, pod_with("neighbor", downward(deep[:1])))

@@ -46,8 +46,9 @@ Result<std::vector<runtime::Mount>> write_container_files(const std::string& pod
   }
   if (const auto& path = container.termination_message_path(); !path.empty()) {
     const std::string file = message_file(pod_directory, container.name(), attempt);
-    SKIFF_TRY(mounts.emplace_back(),
-              write_mounted_file(file, "", 0666, fs::path("/") / path.view()));
+    SKIFF_TRY(
+        mounts.emplace_back(),
+        write_mounted_file(file, "", 0666, path.starts_with('/') ? std::string(path) : "/" + path));
   }
   return mounts;
 }

@@ -12,6 +12,8 @@
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/c_string.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -35,19 +37,57 @@ Result<std::string> read_key(const fs::path& path) {
   return read_pod_file(real.parent_path(), real.filename(), SIZE_MAX);
 }
 
+// This and the next function go from each directory to the next by descriptor. With whole paths,
+// the time would grow with the square of the depth.
 bool is_up_to_date(const fs::path& data, const VolumeFiles& files) {
-  std::error_code ec;
+  struct Entry {
+    std::shared_ptr<const UniqueFd> parent;
+    std::string name, path;  // `path` is relative to `data`
+  };
+  std::vector<Entry> pending;
+  const auto descend = [&](int parent, const char* name, const std::string& prefix) {
+    const auto fd =
+        std::make_shared<const UniqueFd>(::openat(parent, name, O_PATH | O_DIRECTORY | O_CLOEXEC));
+    const auto names = files::list(fmt::format("/proc/self/fd/{}", fd->get()));
+    if (!names) return false;
+    for (const std::string& child : *names) pending.push_back({fd, child, prefix + child});
+    return true;
+  };
+  if (!descend(AT_FDCWD, data.c_str(), "")) return false;
   std::size_t found = 0;
-  for (fs::recursive_directory_iterator it(data, ec), end; !ec && it != end; it.increment(ec)) {
-    if (!it->is_regular_file(ec)) continue;
-    if (it->status(ec).permissions() == fs::perms(kMountPointMode)) continue;
-    const auto file = files.find(it->path().lexically_relative(data).string());
-    if (file == files.end() || it->file_size(ec) != file->second.content.size()) return false;
-    const auto content = read_pod_file(data, file->first, SIZE_MAX);
+  while (!pending.empty()) {
+    const Entry entry = std::move(pending.back());
+    pending.pop_back();
+    const int parent = entry.parent->get();
+    struct stat st {};
+    if (::fstatat(parent, entry.name.c_str(), &st, AT_SYMLINK_NOFOLLOW) != 0) return false;
+    if (S_ISDIR(st.st_mode) && !descend(parent, entry.name.c_str(), entry.path + "/")) return false;
+    if (!S_ISREG(st.st_mode) || static_cast<int>(st.st_mode & 07777U) == kMountPointMode) continue;
+    const auto file = files.find(entry.path);
+    if (file == files.end() || st.st_size != std::ssize(file->second.content)) return false;
+    const auto content =
+        read_pod_file(fmt::format("/proc/self/fd/{}", parent), entry.name, SIZE_MAX);
     if (!content || *content != file->second.content) return false;
     ++found;
   }
-  return !ec && found == files.size();
+  return found == files.size();
+}
+
+// Creates the file `path` below `root`, and the directories that lead to it.
+Result<void> write_below(const std::string& root, const std::string& path, const VolumeFile& file,
+                         std::int64_t group) {
+  constexpr int kFlags = O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+  UniqueFd parent;
+  for (std::string_view rest = path; rest.find('/') != std::string_view::npos;) {
+    std::string name(next_token(rest, '/'));
+    if (!parent) name.insert(0, root + "/");
+    const int at = parent ? parent.get() : AT_FDCWD;
+    const bool exists = ::mkdirat(at, name.c_str(), 0777) == 0 || errno == EEXIST;
+    const int fd = exists ? ::openat(at, name.c_str(), kFlags) : -1;
+    if (fd < 0) return errno_error(errno, "failed to create the directory of " + path);
+    parent = UniqueFd(fd);
+  }
+  return write_in_place(root + "/" + path, file, group);
 }
 
 // Gives the mount point `target` the content of the key that it hides, for containers that mount
@@ -122,13 +162,16 @@ Result<void> make_real_entry(const fs::path& path, const fs::path& data, bool di
 
 // `relative` is normalized and has no "..". Containers cannot write to the volume, so all links in
 // it are the kubelet's own.
-Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, bool directory) {
+Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, bool directory,
+                              const ReserveEntry& reserve) {
   fs::path path = volume;
   fs::path data = "..data";
   for (const fs::path& name : relative) {
     if (sys::is_mount_root(AT_FDCWD, path.c_str())) break;  // the entries are not the kubelet's
     path /= name;
     if (path == volume / "..data") continue;
+    std::error_code ec;
+    if (reserve && !fs::exists(fs::symlink_status(path, ec))) SKIFF_CHECK(reserve(volume));
     SKIFF_CHECK(make_real_entry(path, data / name, directory || path != volume / relative));
     data = ".." / data / name;
   }
@@ -167,15 +210,25 @@ Result<void> write_in_place(const std::string& path, const VolumeFile& file, std
   return errno_error(error, "write " + path);
 }
 
+std::uint64_t tmpfs_entry_bytes() { return static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE)); }
+
 std::uint64_t tmpfs_bytes(const VolumeFiles& files) {
-  const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
-  std::uint64_t pages = 0;
-  for (const auto& [path, file] : files) pages += file.content.size() / page + 1;
+  const std::uint64_t page = tmpfs_entry_bytes();
+  std::uint64_t pages = 2;  // the volume's directory, and that of its data
+  // In sorted order, a path shares the most directories with the one before it.
+  std::string_view previous;
+  for (const auto& [path, file] : files) {
+    const auto differs = std::ranges::mismatch(path, previous).in1;
+    pages += static_cast<std::uint64_t>(std::count(differs, path.end(), '/'));
+    pages += file.content.size() / page + 1;
+    previous = path;
+  }
   return pages * page;
 }
 
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
-                                   runtime::ContainerConfig& container) {
+                                   runtime::ContainerConfig& container,
+                                   const ReserveEntry& reserve) {
   if (volumes.empty()) return {};
   for (runtime::Mount& mount : container.mounts) {
     if (mount.sub_path.empty() || !volumes.contains(mount.host_path)) continue;
@@ -207,7 +260,7 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
       const fs::path inside = fs::path(outer->sub_path) / path.substr(parents.back().size());
       const Result<void> created =
           make_mount_point(outer->host_path, inside.lexically_normal().parent_path(),
-                           mount != nullptr && source_is_directory(*mount));
+                           mount != nullptr && source_is_directory(*mount), reserve);
       if (!created) {
         return annotate(created.error(), "failed to create the mount point " +
                                              fs::path(path).parent_path().string());
@@ -242,9 +295,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (::mkdtemp(new_data_dir.data()) == nullptr) return errno_error(errno, "mkdir " + new_data_dir);
   fs::permissions(new_data_dir, fs::perms(fs_group >= 0 ? S_ISGID | 0755 : 0755), ec);
   for (const auto& [path, file] : files) {
-    const fs::path target = fs::path(new_data_dir) / path;
-    fs::create_directories(target.parent_path(), ec);
-    if (Result<void> written = write_in_place(target, file, fs_group); !written) {
+    if (Result<void> written = write_below(new_data_dir, path, file, fs_group); !written) {
       (void)sys::remove_tree(new_data_dir);  // or every retry would leave a directory behind
       return written;
     }

@@ -3,9 +3,8 @@
 #include <linux/openat2.h>
 #include <unistd.h>
 
-#include <filesystem>
-
 #include "common/pod.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "spec/container_config.hpp"
@@ -23,8 +22,8 @@ Result<std::string> sub_path_of(corev1::VolumeMount mount, const Environment& en
   if (path.starts_with('/')) {
     return invalid("error SubPath `" + path + "` must not be an absolute path");
   }
-  for (const std::filesystem::path& part : std::filesystem::path(path)) {
-    if (part == "..")
+  for (std::string_view rest = path; !rest.empty();) {
+    if (next_token(rest, '/') == "..")
       return invalid("unable to provision SubPath `" + path + "`: must not contain '..'");
   }
   return path;
@@ -42,15 +41,43 @@ Result<void> check_sub_path_exists(const runtime::Mount& mount) {
       fmt::format("failed to create subPath \"{}\" in a read-only volume", mount.sub_path));
 }
 
+struct NestedMounts {
+  Result<std::vector<runtime::Mount>> mounts;
+  // Of the new mount points and their parents, which remain after a failure too.
+  std::uint64_t entries = 0, state_bytes = 0;
+};
+
+// Calls prepare_nested_mounts(). `in_memory` are those of the volumes in the state directory.
+NestedMounts make_nested_mounts(const std::set<std::string>& volumes,
+                                const std::set<std::string>& in_memory,
+                                runtime::ContainerConfig config, runtime::StateUsage usage) {
+  NestedMounts out{std::vector<runtime::Mount>()};
+  const auto reserve = [&](const std::string& volume) -> Result<void> {
+    if (in_memory.contains(volume)) {
+      const std::uint64_t bytes = out.state_bytes + tmpfs_entry_bytes();
+      SKIFF_CHECK(runtime::check_state_space(volume, bytes, usage));
+      out.state_bytes = bytes;
+    }
+    ++out.entries;
+    return {};
+  };
+  const Result<void> done = prepare_nested_mounts(volumes, config, reserve);
+  out.mounts = std::move(config.mounts);
+  if (!done) out.mounts = done.error();
+  return out;
+}
+
 }  // namespace
 
 Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
                                                           corev1::Container container,
                                                           const Environment& environment) const {
+  std::map<std::string_view, corev1::Volume> volumes;
+  for (const corev1::Volume volume : pod.spec().volumes()) volumes.emplace(volume.name(), volume);
   std::vector<runtime::Mount> out;
   for (const corev1::VolumeMount m : container.volume_mounts()) {
-    const corev1::Volume volume = find_named(pod.spec().volumes(), m.name());
     SKIFF_TRY(const ReadyVolume ready, find_ready(pod.uid(), m.name()));
+    const corev1::Volume volume = volumes.at(m.name());
     if (ready.block) return invalid("volume " + m.name() + " is a block device");
     runtime::Mount mount;
     mount.container_path = m.mount_path();
@@ -89,11 +116,14 @@ Result<std::vector<runtime::Device>> VolumeManager::devices(corev1::Pod pod,
 }
 
 Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerConfig* container) {
-  for (const runtime::Mount& mount : container->mounts) {
+  std::set<std::string> sources;
+  for (runtime::Mount& mount : container->mounts) {
     SKIFF_CO_CHECK(CString::from(mount.host_path, "the source of a mount"));
-    SKIFF_CO_CHECK(CString::from(mount.sub_path, "a subPath"));
-    SKIFF_CO_CHECK(CString::from(mount.container_path, "the target of a mount"));
+    SKIFF_CO_TRY(mount.sub_path, checked_path(mount.sub_path, "a subPath"));
+    SKIFF_CO_TRY(mount.container_path, checked_path(mount.container_path, "the target of a mount"));
+    sources.insert(mount.host_path);
   }
+  std::set<std::string> in_memory;
   std::set<std::string> from_api;
   std::vector<ReadyVolume> claims;
   std::vector<corev1::HostPathVolumeSource> host_paths;
@@ -102,16 +132,16 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     auto& groups = container->security.supplemental_groups;
     if (ready && ready->group && std::ranges::count(groups, *ready->group) == 0)
       groups.push_back(*ready->group);
-    if (!ready ||
-        std::ranges::count(container->mounts, ready->path, &runtime::Mount::host_path) == 0)
-      continue;
+    if (!ready || !sources.contains(ready->path)) continue;
+    if (is_in_memory(volume_type(volume))) in_memory.insert(ready->path);
     if (is_from_api(volume_type(volume))) from_api.insert(ready->path);
     if (volume.has_host_path()) host_paths.push_back(volume.host_path());
     if (ready->requirement != Requirement::none) claims.push_back(*ready);
   }
   // `pod` keeps the views valid.
-  auto prepare = [pod, from_api, claims, host_paths, mounts = container->mounts,
-                  rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
+  auto prepare = [pod, from_api, in_memory, claims, host_paths, mounts = container->mounts,
+                  rootfs = container->rootfs,
+                  usage = state_usage(*pod, "")]() -> Result<NestedMounts> {
     for (const auto source : host_paths) SKIFF_CHECK(ensure_host_path(source));
     for (const ReadyVolume& claim : claims) {
       const std::string failure = "failed to open the volume " + claim.path;
@@ -127,11 +157,18 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     runtime::ContainerConfig config;
     config.mounts = mounts;
     config.rootfs = rootfs;
-    SKIFF_CHECK(prepare_nested_mounts(from_api, config));
-    return std::move(config.mounts);
+    return make_nested_mounts(from_api, in_memory, std::move(config), usage);
   };
-  SKIFF_CO_TRY(container->mounts, co_await isolated(pod->uid() + " mount points " + container->name,
-                                                    std::move(prepare)));
+  SKIFF_CO_TRY(
+      NestedMounts nested,
+      co_await isolated(pod->uid() + " mount points " + container->name, std::move(prepare)));
+  if (nested.entries > 0) {
+    Written& written = written_[pod->uid()];
+    written.ns = pod->ns();
+    written.state_bytes += nested.state_bytes;
+    written.mount_points += nested.entries;
+  }
+  SKIFF_CO_TRY(container->mounts, std::move(nested.mounts));
   co_return Result<void>();
 }
 

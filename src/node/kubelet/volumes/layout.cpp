@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <climits>
 #include <filesystem>
 
 #include "skiff/api/pod_resources.hpp"
@@ -131,6 +132,28 @@ std::int64_t fs_group_of(corev1::Pod pod) {
 bool always_applies_fs_group(corev1::Pod pod) {
   return pod.spec().security_context().fs_group_change_policy() !=
          corev1::PodFSGroupChangePolicy::kOnRootMismatch;
+}
+
+Result<std::string> checked_path(std::string_view path, std::string_view what) {
+  SKIFF_CHECK(CString::from(path, what));
+  const bool absolute = path.starts_with('/');
+  std::string out;        // each component with a slash before it
+  std::size_t names = 0;  // the components that a ".." can remove
+  for (std::string_view rest = path; !rest.empty();) {
+    const std::string_view name = next_token(rest, '/');
+    if (name.empty() || name == ".") continue;
+    if (name == ".." && names > 0) {
+      out.erase(out.rfind('/'));
+      --names;
+    } else if (name != ".." || !absolute) {
+      out.append("/").append(name);
+      names += name == ".." ? 0 : 1;
+    }
+  }
+  if (!absolute) out.erase(0, 1);
+  if (out.empty() && !path.empty()) out = absolute ? "/" : ".";
+  if (out.size() < PATH_MAX) return out;
+  return invalid(fmt::format("{} is longer than {} bytes", what, PATH_MAX - 1));
 }
 
 Result<void> link_volume(const std::string& path, const std::string& directory) {

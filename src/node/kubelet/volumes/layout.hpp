@@ -56,6 +56,12 @@ std::int64_t fs_group_of(corev1::Pod pod);  // -1: none
 // Whether its fsGroupChangePolicy is Always, the default.
 bool always_applies_fs_group(corev1::Pod pod);
 
+// Removes ".", repeated and trailing slashes, and ".." where a name precedes it. "" stays empty.
+// Fails with invalid if the result has a NUL or is too long for a system call; the message names it
+// as `what`. Use it before a path from the API becomes a std::filesystem::path, which takes about
+// 50 bytes for each component.
+Result<std::string> checked_path(std::string_view path, std::string_view what);
+
 // The following functions block.
 
 // Makes the volume at `path` visible in `directory` by a symlink, unless it is there already.

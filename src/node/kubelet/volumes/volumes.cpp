@@ -109,11 +109,12 @@ struct VolumeManager::Content {
       return invalid(
           "the pod's configMap, secret, downwardAPI and projected volumes exceed 64 MiB");
     }
-    if (!namespace_turn && !small.spend(file.content.size() + kFileOverhead))
-      return unavailable("a large volume must wait for its turn");
     // Files are compared by their names on disk. With "./a", every refresh would look like a
     // change.
-    const std::string normal = fs::path(path).lexically_normal();
+    SKIFF_TRY(const std::string normal, checked_path(path, "the path of an item"));
+    const auto entries = 1 + static_cast<std::size_t>(std::ranges::count(normal, '/'));
+    if (!namespace_turn && !small.spend(file.content.size() + entries * kFileOverhead))
+      return unavailable("a large volume must wait for its turn");
     if (normal.starts_with('/') || normal.starts_with(".."))
       return invalid("invalid path: " + path);
     files[normal] = std::move(file);
@@ -294,25 +295,36 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
     SKIFF_CHECK(write_atomically(path, files, group, now, usage));
     return link_volume(path, visible);
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
-  if (usage) {
-    InMemory& written = in_memory_[pod->uid()];
-    written.ns = pod->ns();
-    written.bytes[volume.name()] = bytes;
+  written_[pod->uid()].ns = pod->ns();
+  // An update also visits the earlier content and the mount points. If that can take long, it gets
+  // a thread of its own, so that the shared ones stay free for other pods.
+  Written& before = written_.at(pod->uid());
+  before.had_large_volume = before.had_large_volume || content.namespace_turn;
+  std::optional<BlockingPool> own;
+  if ((before.had_large_volume || before.mount_points * kFileOverhead > kSmallVolumeBytes) &&
+      !calls_.is_inline()) {
+    own.emplace(1);
+  }
+  BlockingPool& threads = own ? *own : *env_.blocking;
+  SKIFF_CO_CHECK(co_await threads.run(std::move(write)));
+  if (const auto written = written_.find(pod->uid()); usage && written != written_.end()) {
+    written->second.state_bytes +=
+        bytes - std::exchange(written->second.in_memory[volume.name()], bytes);
   }
   co_return Result<void>();
 }
 
 runtime::StateUsage VolumeManager::state_usage(corev1::Pod pod, const std::string& volume) const {
   runtime::StateUsage usage;
-  for (const auto& [uid, other] : in_memory_) {
+  for (const auto& [uid, other] : written_) {
     if (other.ns != pod.ns()) continue;
-    const bool is_this_pod = uid == pod.uid();
-    for (const auto& [name, bytes] : other.bytes) {
-      if (is_this_pod && name == volume) continue;
-      usage.name_space += bytes;
-      if (is_this_pod) usage.pod += bytes;
+    std::uint64_t bytes = other.state_bytes;
+    if (uid == pod.uid()) {
+      if (const auto own = other.in_memory.find(volume); own != other.in_memory.end())
+        bytes -= own->second;
+      usage.pod = bytes;
     }
+    usage.name_space += bytes;
   }
   return usage;
 }
@@ -521,7 +533,7 @@ void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
   certificates_.forget(uid);
   ready_.erase(uid);
-  in_memory_.erase(uid);
+  written_.erase(uid);
   claims_in_use_.erase(uid);
   objects_.release(uid);
 }

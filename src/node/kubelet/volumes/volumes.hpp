@@ -11,6 +11,7 @@
 // timeout after kVolumeCallTimeout and continues in the background; a retry gets its result.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <set>
 #include <string>
@@ -202,11 +203,15 @@ class VolumeManager {
   const std::string memory_root_ = options_.memory_dir.empty() ? root_ : options_.memory_dir;
   CsiVolumes* csi_ = nullptr;
   std::map<std::string, std::set<api::NamespacedName>> claims_in_use_;  // by pod UID
-  struct InMemory {
+  // What a pod has in its volumes from the API.
+  struct Written {
     std::string ns;
-    std::map<std::string, std::uint64_t> bytes;  // by volume
+    std::map<std::string, std::uint64_t> in_memory;  // bytes, by volume
+    std::uint64_t state_bytes = 0;                   // of those and of the mount points in them
+    std::uint64_t mount_points = 0;                  // including their parents
+    bool had_large_volume = false;
   };
-  std::map<std::string, InMemory> in_memory_;                        // by pod UID
+  std::map<std::string, Written> written_;                           // by pod UID
   KeyedMutex pod_locks_{env_.executor};                              // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;       // by pod UID, then by request
   std::map<std::string, std::map<std::string, ReadyVolume>> ready_;  // by pod UID, then by name
@@ -221,14 +226,19 @@ Result<void> write_in_place(const std::string& path, const VolumeFile& file, std
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group, WallTime now,
                               std::optional<runtime::StateUsage> usage = {});
-// The space that `files` take on a tmpfs, which allocates whole pages.
+// The space that a volume with `files` takes on a tmpfs, which allocates whole pages.
 std::uint64_t tmpfs_bytes(const VolumeFiles& files);
+// What a directory or an empty file counts as there, for its inode: one page.
+std::uint64_t tmpfs_entry_bytes();
 
 // Creates the mount points of a container that are nested in one of `volumes`, the directories
 // written by write_atomically(). The runtime cannot, because these are mounted read-only. The mount
-// points survive updates. May rewrite the subPaths into `volumes`. Blocking.
+// points survive updates. May rewrite the subPaths into `volumes`. Calls `reserve`, if set, before
+// each new directory or file, and stops if that fails. Blocking.
+using ReserveEntry = std::function<Result<void>(const std::string& volume)>;
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
-                                   runtime::ContainerConfig& container);
+                                   runtime::ContainerConfig& container,
+                                   const ReserveEntry& reserve = {});
 
 // Reads a file that a pod can replace or lock. Opening a device node has side effects, and a FIFO
 // or a lease (fcntl(2)) would block the thread, so these are errors. Symlinks in `path` are

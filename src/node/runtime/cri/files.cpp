@@ -87,9 +87,12 @@ Result<void> check_state_space(const std::string& directory, std::uint64_t bytes
   constexpr std::uint64_t max_reserve = 256U << 20U;
   struct statvfs disk {};
   if (::statvfs(directory.c_str(), &disk) != 0) return errno_error(errno, "statvfs " + directory);
-  const auto reserve = std::min<std::uint64_t>(disk.f_blocks * disk.f_frsize / 2, max_reserve);
-  const std::uint64_t needed = reserve + usage.name_space + bytes;
-  if (disk.f_blocks == 0 || disk.f_bavail * disk.f_frsize >= needed) return {};
+  const auto fits = [&](std::uint64_t total, std::uint64_t available) {
+    const auto reserve = std::min<std::uint64_t>(total * disk.f_frsize / 2, max_reserve);
+    return total == 0 || available * disk.f_frsize >= reserve + usage.name_space + bytes;
+  };
+  // Directories take no blocks, so each block that is asked for may be an inode instead.
+  if (fits(disk.f_blocks, disk.f_bavail) && fits(disk.f_files, disk.f_favail)) return {};
   return Error{
       Code::too_large,
       "the node's /run has too little free space for this namespace; enlarge it, or make the "

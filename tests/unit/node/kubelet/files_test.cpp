@@ -121,6 +121,25 @@ TEST_CASE("ConfigMap and Secret volumes are updated atomically") {
   CHECK_FALSE(fs::exists(fs::symlink_status(d.path / "v/a")));
 }
 
+TEST_CASE("the space of a volume counts each of its directories once") {
+  const Directory d;
+  const VolumeFiles files{
+      {"a/b/c/1", {}}, {"a/b/c/2", {}}, {"a/b.x/3", {}}, {"a/bc/d/4", {}}, {"5", {}}};
+  REQUIRE(write_atomically(d.path / "v", files, -1, WallTime()).has_value());
+  const std::uint64_t entries = sys::tree_usage(d.path / "v/..data").files;
+  CHECK(tmpfs_bytes(files) == (entries + 2) * tmpfs_entry_bytes());
+}
+
+TEST_CASE("a path from the API is normalized before its length is checked") {
+  const std::pair<const char*, const char*> rows[] = {
+      {"", ""},           {"./", "."},           {"//a/./b/", "/a/b"},   {"/../a", "/a"},
+      {"a/b/../..", "."}, {"a/../../b", "../b"}, {"../../a", "../../a"}, {"/a/..", "/"}};
+  for (const auto& [path, normal] : rows) CHECK(checked_path(path, "it").value() == normal);
+  CHECK(checked_path(std::string(10'000, '/') + "a", "it").value() == "/a");
+  CHECK(checked_path(std::string(4096, 'a'), "it").error().message ==
+        "it is longer than 4095 bytes");
+}
+
 TEST_CASE("reading a container's log") {
   const Directory d;
   const fs::path log = d.path / "0.log";
