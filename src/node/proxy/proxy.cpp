@@ -43,7 +43,7 @@ NamespacedName service_of(EndpointSlice slice) {
   return {slice.ns(), slice.labels()[kServiceLabel]};
 }
 
-constexpr std::size_t kLargeService = 1000;  // endpoints
+constexpr std::size_t kLargeService = 1000;  // endpoints and ports
 
 // A change of one slice recomputes its whole Service. The pause after a large one is about ten
 // times that work, and at most kube-proxy's default minSyncPeriod.
@@ -279,9 +279,9 @@ Task<void> Proxy::State::update_services() {
   first_sync = false;
 }
 
-// Returns the number of endpoints. Only this task uses the tables, so a large Service is computed
-// on a worker thread. The first sync stays on the strand, where a crash is attributed to its
-// Service, which can then be quarantined.
+// Returns the number of endpoints and ports. Only this task uses the tables, so a large Service is
+// computed on a worker thread. The first sync stays on the strand, where a crash is attributed to
+// its Service, which can then be quarantined.
 Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
   if (const auto local = local_services.find(*key); local != local_services.end()) {
     const auto& [own, values] = local->second;
@@ -293,7 +293,7 @@ Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
   const std::vector<Ptr<EndpointSlice>> service_slices =
       slices.by_index(kSlicesByService, key->to_string());
   std::vector<EndpointSlice> views;
-  std::size_t endpoints = 0;
+  std::size_t endpoints = service->spec().ports().size();
   for (const Ptr<EndpointSlice>& slice : service_slices) {
     views.push_back(*slice);
     endpoints += slice->endpoints().size();
@@ -394,7 +394,7 @@ Task<bool> Proxy::State::write(Table* table, bool full_sync) {
   std::function<void()> add_changes = [table, full_sync, &batch] {
     (full_sync ? table->take_everything() : table->take_changes()).write(batch);
   };
-  if (table->endpoints() > kLargeService) {
+  if (table->endpoints() + table->service_ports() > kLargeService) {
     co_await env.blocking->run(std::move(add_changes));
   } else {
     add_changes();

@@ -9,10 +9,8 @@ namespace {
 
 constexpr std::size_t kMaxServiceElements = 200'000, kLargeServiceElements = 500;
 
-// Addresses, source ranges and endpoints each multiply with the number of ports.
-std::size_t estimate_elements(corev1::Service service,
-                              const std::vector<discoveryv1::EndpointSlice>& slices,
-                              const LocalNode& node) {
+// Addresses and source ranges multiply with the number of ports.
+std::size_t estimate_frontends(corev1::Service service, const LocalNode& node) {
   constexpr std::size_t kRangesPerElement = 8;  // by memory use
   const auto spec = service.spec();
   const std::size_t ports = spec.ports().size();
@@ -20,8 +18,6 @@ std::size_t estimate_elements(corev1::Service service,
       ports * (1 + spec.external_ips().size() + service.status().load_balancer().ingress().size() +
                spec.load_balancer_source_ranges().size() / kRangesPerElement);
   if (!service.status().load_balancer().ingress().empty()) count += ports * node.host_ips.size();
-  for (const auto slice : slices)
-    count += std::min(ports, slice.ports().size()) * slice.endpoints().size();
   return count;
 }
 
@@ -30,6 +26,18 @@ void log_oversized_service(const api::NamespacedName& key, std::string_view caus
       "proxy",
       "failed to program a Service: it gets no traffic; use fewer ports, addresses or endpoints",
       {{"service", key.to_string()}, {"error", cause}});
+}
+
+std::string owner_of(const SharedPools& pools) { return fmt::format("pool {}", pools.cluster.id); }
+
+std::size_t size_of(const SharedPools& pools) {
+  return pools.cluster.targets.size() + pools.local.targets.size();
+}
+
+std::set<Target> targets_of(const SharedPools& pools) {
+  std::set<Target> all(pools.cluster.targets.begin(), pools.cluster.targets.end());
+  all.insert(pools.local.targets.begin(), pools.local.targets.end());
+  return all;
 }
 
 }  // namespace
@@ -43,19 +51,9 @@ std::optional<api::NamespacedName> Table::remove_largest() {
   return key;
 }
 
-std::set<Target> Table::targets(const Port& port) {
-  std::set<Target> all(port.cluster.targets.begin(), port.cluster.targets.end());
-  all.insert(port.local.targets.begin(), port.local.targets.end());
-  return all;
-}
-
-void Table::record_udp(Port& port, const std::vector<Endpoint>& endpoints) {
+void Table::record_udp(Port& port, LiveTargets live, Losses& losses) {
   if (port.spec.protocol != Protocol::udp) return;
-  UdpFrontends now{{{port.spec.cluster_ip, port.spec.port}}, port.spec.node_port, targets(port)};
-  // An endpoint that gets no new flows keeps its old ones for as long as it serves.
-  for (const Endpoint& e : endpoints) {
-    if (e.serving) now.live.insert(e.target);
-  }
+  UdpFrontends now{{{port.spec.cluster_ip, port.spec.port}}, port.spec.node_port, std::move(live)};
   for (const auto& a : port.spec.external_ips) now.frontends.insert({a, port.spec.port});
   for (const auto& a : port.spec.load_balancer_ips) now.frontends.insert({a, port.spec.port});
   const UdpFrontends before = std::exchange(port.udp, now);
@@ -63,8 +61,15 @@ void Table::record_udp(Port& port, const std::vector<Endpoint>& endpoints) {
   std::ranges::set_difference(before.frontends, now.frontends,
                               std::inserter(removed.frontends, removed.frontends.end()));
   if (before.node_port != now.node_port) removed.node_port = before.node_port;
-  if (removed != UdpFrontends()) udp_changes_.push_back(std::move(removed));
-  const bool lost = !std::ranges::includes(now.live, before.live);
+  if (!removed.frontends.empty() || removed.node_port != 0)
+    udp_changes_.push_back(std::move(removed));
+  bool lost = !before.live.empty() && (now.live.empty() || now.live.port != before.live.port);
+  if (!lost && !before.live.empty()) {
+    const auto [known, added] =
+        losses.try_emplace({before.live.targets.get(), now.live.targets.get()});
+    if (added) known->second = !std::ranges::includes(*now.live.targets, *before.live.targets);
+    lost = known->second;
+  }
   // Clients that sent before a frontend had endpoints have untranslated flows.
   const bool opened =
       !now.live.empty() && (before.live.empty() || before.frontends != now.frontends ||
@@ -92,58 +97,151 @@ std::vector<UdpFrontends> Table::take_udp_changes() {
 void Table::remove_port(const std::string& id) {
   const auto it = ports_.find(id);
   if (it == ports_.end()) return;
-  endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
-  it->second.cluster.targets.clear();
-  it->second.local.targets.clear();
-  record_udp(it->second, std::vector<Endpoint>());
+  Losses none;
+  record_udp(it->second, LiveTargets(), none);
   ports_.erase(it);
   ruleset_.set(id, {});
 }
 
-void Table::update_port(Port& port, const SlicePorts& slices) {
+// Ports have the same endpoints if they are in the same slices, and each has one target port in all
+// of those, or they have the same in each.
+std::vector<Table::Members> Table::group_ports(std::vector<ServicePort> ports,
+                                               const SlicePorts& slices,
+                                               std::size_t& elements) const {
+  using Sources = std::vector<std::pair<const api::Value*, std::uint16_t>>;
+  std::map<std::tuple<Sources, bool, bool, std::string>, std::size_t> indexes;
+  std::vector<Members> groups;
+  for (ServicePort& port : ports) {
+    Sources sources;
+    std::size_t endpoints = 0;
+    for (const auto& [slice, number] : sources_of(port, slices)) {
+      sources.emplace_back(&slice.json(), number);
+      endpoints += slice.endpoints().size();
+    }
+    std::uint16_t target_port = sources.empty() ? 0 : sources[0].second;
+    if (std::ranges::any_of(sources, [&](const auto& s) { return s.second != target_port; }))
+      target_port = 0;
+    for (auto& source : sources) source.second = target_port == 0 ? source.second : 0;
+    // The userspace proxy needs a pool for each port, and the API server's addresses have aliases.
+    const bool alone = options_.userspace || port.is_apiserver();
+    const auto [index, added] = indexes.try_emplace(
+        {std::move(sources), port.uses_cluster(), port.uses_local(), alone ? port.id() : ""},
+        groups.size());
+    if (added) groups.emplace_back();
+    if (added) elements += endpoints;
+    groups[index->second].emplace_back(std::move(port), target_port);
+  }
+  return groups;
+}
+
+Table::GroupPtr Table::make_group(const Members& members, const SlicePorts& slices,
+                                  std::map<std::uint32_t, GroupPtr>& earlier) {
+  // To continue the oldest group of these ports keeps their clients' affinity and most elements.
+  GroupPtr before;
+  for (const Member& member : members) {
+    const auto known = ports_.find(member.first.id());
+    if (known == ports_.end()) continue;
+    const std::uint32_t id = known->second.group->pools.cluster.id;
+    if (earlier.contains(id) && (!before || id < before->pools.cluster.id)) before = earlier.at(id);
+  }
+  Group group;
+  SharedPools& pools = group.pools;
+  if (before) {
+    earlier.erase(before->pools.cluster.id);
+    endpoints_ -= size_of(before->pools);
+    pools.cluster = before->pools.cluster;
+    pools.local = before->pools.local;
+  } else {
+    pools.cluster.id = next_pool_++;
+    pools.local.id = next_pool_++;
+  }
+  const auto kept = std::ranges::find(members, before ? before->port : 0, &Member::second);
+  const auto& [port, target_port] = kept != members.end() ? *kept : members.front();
+  group.port = target_port;
   const NodeTopology topology{options_.node_name, options_.zone};
-  auto endpoints = endpoints_of(port.spec, slices, topology);
-  if (port.spec.is_apiserver()) node_.apply_aliases(endpoints);
+  auto endpoints = endpoints_of(port, slices, topology);
+  if (port.is_apiserver()) node_.apply_aliases(endpoints);
   const Backends backends = categorize_endpoints(endpoints, topology);
-  port.has_endpoints = backends.has_endpoints;
-  endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
+  pools.has_endpoints = backends.has_endpoints;
   const std::vector<Target> none;
-  port.cluster.targets =
-      reorder_targets(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
-  port.local.targets =
-      reorder_targets(port.local.targets, port.spec.uses_local() ? backends.local : none);
-  endpoints_ += port.cluster.targets.size() + port.local.targets.size();
-  record_udp(port, endpoints);
-  if (port.spec.is_apiserver() && !port.cluster.targets.empty()) {
-    apiserver_ = ApiServerPort{{port.spec.cluster_ip, port.spec.port}, targets(port)};
+  pools.cluster.targets =
+      reorder_targets(pools.cluster.targets, port.uses_cluster() ? backends.cluster : none);
+  pools.local.targets =
+      reorder_targets(pools.local.targets, port.uses_local() ? backends.local : none);
+  endpoints_ += size_of(pools);
+  for (const Target& target : pools.cluster.targets) {
+    if (target.address == port.cluster_ip) pools.cluster_ip_ports.insert(target.port);
   }
-  std::vector<Target> on_this_node;
-  port.local_ready.clear();
-  for (const auto& e : endpoints) {
-    if (e.local) on_this_node.push_back(e.target);
-    if (e.local && e.ready) port.local_ready.insert(e.target.address);
+  if (port.is_apiserver() && !pools.cluster.targets.empty())
+    apiserver_ = ApiServerPort{{port.cluster_ip, port.port}, targets_of(pools)};
+  for (const Endpoint& e : endpoints) {
+    if (e.local) pools.on_this_node.insert(e.target.address);
+    if (e.local && e.ready) group.local_ready.insert(e.target.address);
   }
-  ruleset_.set(port.spec.id(),
-               items_of(port.spec, backends, port.cluster, port.local, on_this_node, pickers_));
+  if (std::ranges::any_of(members,
+                          [](const auto& m) { return m.first.protocol == Protocol::udp; })) {
+    // An endpoint that gets no new flows keeps its old ones for as long as it serves.
+    std::set<Target> serving = targets_of(pools);
+    for (const Endpoint& e : endpoints) {
+      if (e.serving) serving.insert(e.target);
+    }
+    group.serving = std::make_shared<const std::set<Target>>(std::move(serving));
+  }
+  ruleset_.set(owner_of(pools), pool_items_of(pools, port, pickers_));
+  return std::make_shared<const Group>(std::move(group));
+}
+
+void Table::set_ports(const api::NamespacedName& key, std::vector<Members> groups,
+                      const SlicePorts& slices) {
+  const Service before = services_[key];  // keeps the keys of `losses` valid
+  std::map<std::uint32_t, GroupPtr> earlier;
+  for (const GroupPtr& group : before.groups) earlier.emplace(group->pools.cluster.id, group);
+  Service now;
+  Losses losses;
+  for (Members& members : groups) {
+    const GroupPtr group = now.groups.emplace_back(make_group(members, slices, earlier));
+    for (auto& [spec, target_port] : members) {
+      const std::string& id = now.ports.emplace_back(spec.id());
+      Port& port = ports_[id];
+      port.spec = std::move(spec);
+      port.group = group;
+      const std::uint16_t own_port = target_port == group->port ? 0 : target_port;
+      record_udp(port, {group->serving, own_port}, losses);
+      ruleset_.set(id, items_of(port.spec, group->pools, own_port, pickers_));
+    }
+  }
+  std::ranges::sort(now.ports);
+  for (const std::string& id : before.ports) {
+    if (!std::ranges::binary_search(now.ports, id)) remove_port(id);
+  }
+  for (const auto& [id, group] : earlier) {
+    endpoints_ -= size_of(group->pools);
+    ruleset_.set(owner_of(group->pools), {});
+  }
+  update_health(key, now);
+  if (now.ports.empty()) {
+    services_.erase(key);
+  } else {
+    services_[key] = std::move(now);
+  }
 }
 
 void Table::add_frontends(Frontends& out) const {
   for (const auto& [id, port] : ports_) {
-    proxy::add_frontends(port.spec, port.cluster, port.local, port.has_endpoints, out);
+    const SharedPools& pools = port.group->pools;
+    proxy::add_frontends(port.spec, pools.cluster, pools.local, pools.has_endpoints, out);
   }
   for (const auto& [key, ports] : pods_) {
     for (const PodPort& port : ports) proxy::add_frontends(port.spec, port.pool, out);
   }
 }
 
-void Table::update_health(const api::NamespacedName& key, const std::vector<std::string>& ids) {
+void Table::update_health(const api::NamespacedName& key, const Service& service) {
   std::set<IpAddress> ready;
-  std::uint16_t number = 0;
-  for (const auto& id : ids) {
-    const Port& port = ports_.at(id);
-    number = port.spec.health_port;
-    ready.insert(port.local_ready.begin(), port.local_ready.end());
-  }
+  for (const GroupPtr& group : service.groups)
+    ready.insert(group->local_ready.begin(), group->local_ready.end());
+  const std::uint16_t number =
+      service.ports.empty() ? 0 : ports_.at(service.ports.front()).spec.health_port;
   if (number == 0) {
     health_.erase(key);
   } else {
@@ -154,7 +252,8 @@ void Table::update_health(const api::NamespacedName& key, const std::vector<std:
 void Table::record_udp(const PodPort& port, bool live) {
   if (port.spec.protocol != Protocol::udp) return;
   UdpFrontends frontends;
-  if (live) frontends.live.insert(port.spec.target);
+  if (live)
+    frontends.live.targets = std::make_shared<const std::set<Target>>(std::set{port.spec.target});
   if (port.spec.host_ip) {
     frontends.frontends.insert({*port.spec.host_ip, port.spec.port});
   } else {
@@ -195,47 +294,25 @@ void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
 
 void Table::update(const api::NamespacedName& key, corev1::Service service,
                    const std::vector<discoveryv1::EndpointSlice>& slices) {
+  std::size_t elements = estimate_frontends(service, node_);
   std::vector<ServicePort> wanted;
-  const std::size_t elements = estimate_elements(service, slices, node_);
-  if (elements > kMaxServiceElements) {
-    log_oversized_service(key, "it needs too many nftables elements");
-  } else {
-    wanted = proxy::service_ports(service, v6_);
-  }
-  large_services_.erase(key);
-  if (!wanted.empty() && elements >= kLargeServiceElements) large_services_[key] = elements;
-  std::vector<std::string> ids;
-  for (const auto& p : wanted) ids.push_back(p.id());
-  std::ranges::sort(ids);
-  const auto known = services_.find(key);
-  if (known != services_.end()) {
-    for (const auto& id : known->second) {
-      if (!std::ranges::binary_search(ids, id)) remove_port(id);
-    }
-  }
+  if (elements <= kMaxServiceElements) wanted = proxy::service_ports(service, v6_);
   const SlicePorts slice_ports = index_ports(slices);
   bool complete = true;
-  for (auto& spec : wanted) {
-    auto [it, inserted] = ports_.try_emplace(spec.id());
-    if (inserted) {
-      it->second.cluster.id = next_pool_++;
-      it->second.local.id = next_pool_++;
-    }
-    complete = node_.adapt(spec, slice_ports) && complete;
-    it->second.spec = std::move(spec);
-    update_port(it->second, slice_ports);
+  for (ServicePort& spec : wanted) complete = node_.adapt(spec, slice_ports) && complete;
+  std::vector<Members> groups = group_ports(std::move(wanted), slice_ports, elements);
+  if (elements > kMaxServiceElements) {
+    log_oversized_service(key, "it needs too many nftables elements");
+    groups.clear();
   }
+  large_services_.erase(key);
+  if (!groups.empty() && elements >= kLargeServiceElements) large_services_[key] = elements;
+  set_ports(key, std::move(groups), slice_ports);
   if (!complete) {
     log::warn(
         "proxy",
         "ignoring an external address and port that skiff, the host, a pod or another Service uses",
         {{"service", key.to_string()}});
-  }
-  update_health(key, ids);
-  if (ids.empty()) {
-    services_.erase(key);
-  } else {
-    services_.insert_or_assign(key, std::move(ids));
   }
 }
 

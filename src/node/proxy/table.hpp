@@ -52,37 +52,58 @@ class Table {
 
   const HealthMap& health() const noexcept { return health_; }
   std::size_t service_ports() const noexcept { return ports_.size(); }
-  std::size_t endpoints() const noexcept { return endpoints_; }
+  std::size_t endpoints() const noexcept { return endpoints_; }  // once for ports that share them
   bool v6() const noexcept { return v6_; }
 
  private:
+  // What the ports with the same endpoints share.
+  struct Group {
+    SharedPools pools;
+    std::uint16_t port = 0;                           // of all its endpoints; 0 if they differ
+    std::set<IpAddress> local_ready;                  // addresses of ready endpoints on this node
+    std::shared_ptr<const std::set<Target>> serving;  // those that keep their UDP flows
+  };
+  using GroupPtr = std::shared_ptr<const Group>;
   struct Port {
     ServicePort spec;
-    Pool cluster, local;
-    bool has_endpoints = false;       // on any node
-    std::set<IpAddress> local_ready;  // addresses of ready endpoints on this node
-    UdpFrontends udp;                 // as of the last update
+    GroupPtr group;
+    UdpFrontends udp;  // as of the last update
   };
+  struct Service {
+    std::vector<std::string> ports;  // their ids, sorted
+    std::vector<GroupPtr> groups;
+  };
+  // A wanted port, and the port of all its endpoints; 0 if they differ.
+  using Member = std::pair<ServicePort, std::uint16_t>;
+  using Members = std::vector<Member>;
+  // For pairs of an earlier and a new set of targets, whether the new one lacks any.
+  using Losses = std::map<std::pair<const void*, const void*>, bool>;
   struct PodPort {
     HostPort spec;
     Pool pool;
   };
-  void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
-  void update_port(Port& port, const SlicePorts& slices);
+  // Also adds the endpoints of each group to `elements`.
+  std::vector<Members> group_ports(std::vector<ServicePort> ports, const SlicePorts& slices,
+                                   std::size_t& elements) const;
+  // Removes the group that the new one continues, if any, from `earlier`.
+  GroupPtr make_group(const Members& members, const SlicePorts& slices,
+                      std::map<std::uint32_t, GroupPtr>& earlier);
+  void set_ports(const api::NamespacedName& key, std::vector<Members> groups,
+                 const SlicePorts& slices);
+  void update_health(const api::NamespacedName& key, const Service& service);
   void remove_port(const std::string& id);
-  void record_udp(Port& port, const std::vector<Endpoint>& endpoints);
+  void record_udp(Port& port, LiveTargets live, Losses& losses);
   void record_udp(const PodPort& port, bool live);
-  static std::set<Target> targets(const Port& port);
 
   Options options_;
   bool v6_;
   LocalNode node_;
   RulesetState ruleset_;
   Pickers pickers_;
-  std::map<std::string, Port> ports_;                                 // by ServicePort::id()
-  std::map<api::NamespacedName, std::vector<std::string>> services_;  // the ids of their ports
-  std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // pods with hostPorts
-  std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
+  std::map<std::string, Port> ports_;  // by ServicePort::id()
+  std::map<api::NamespacedName, Service> services_;
+  std::map<api::NamespacedName, std::vector<PodPort>> pods_;   // pods with hostPorts
+  std::map<api::NamespacedName, std::size_t> large_services_;  // estimated elements
   HealthMap health_;
   std::vector<UdpFrontends> udp_changes_;
   bool all_udp_changed_ = false;

@@ -1,6 +1,7 @@
 """A node restores the tables, links, addresses, routes and sysctls that other programs change, keeps its rules readable by nft, and
 deletes stale UDP conntrack entries."""
 import json
+import re
 import subprocess
 import types
 
@@ -12,6 +13,7 @@ from networks import DUAL_STACK, EXTERNAL, NODE, Network, add_uplink, exchange
 from nodes import Server
 
 WEB, WEB6, STICKY, STICKY6 = "10.43.9.1", "fd00:43::901", "10.43.9.2", "fd00:43::902"
+WIDE = {"None": ["10.43.9.4", "fd00:43::904"], "ClientIP": ["10.43.9.5", "fd00:43::905"]}
 # A host firewall keeps connection tracking active while skiff's tables are missing.
 TRACKING = "add table inet host; add chain inet host input { type filter hook input priority 0; }; add rule inet host input ct state new counter"
 
@@ -44,6 +46,23 @@ def objects_with_every_feature():
             externalIPs=["203.0.113.9"],
             loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8::/32"],
             **both,
+        ),
+        *(
+            service(
+                f"wide-{affinity.lower()}",
+                "web",
+                [  # They share a pool, which has the first one's target port. Nothing listens there.
+                    {"name": "closed", "port": 83, "targetPort": PORT + 1},
+                    {"name": "tcp", "port": 84, "nodePort": 30084 + n},
+                    {"name": "udp", "port": 84, "nodePort": 30084 + n, "protocol": "UDP"},
+                ],
+                type="NodePort",
+                clusterIPs=addresses,
+                clusterIP=addresses[0],
+                sessionAffinity=affinity,
+                **both,
+            )
+            for n, (affinity, addresses) in enumerate(WIDE.items())
         ),
         service("empty", "none", [{"port": 82, "protocol": "SCTP"}], type="NodePort", **both),
         network_policy(
@@ -122,6 +141,18 @@ class TestUndisturbed:
         for address in STICKY, STICKY6:
             wait_for(address, lambda: net.client.get(address, 81))
             assert len({net.client.get(address, 81, TIMEOUT) for _ in range(30)}) == 1
+
+    def test_ports_that_share_a_pool_keep_their_target_ports(self, net):
+        for n, (affinity, addresses) in enumerate(WIDE.items()):
+            for address in addresses:
+                wait_for(address, lambda: net.client.get(address, 84))
+                pods = {net.client.get(address, 84, TIMEOUT) for _ in range(30)}
+                assert pods in ([{"a"}, {"b"}] if affinity == "ClientIP" else [{"a", "b"}])
+                assert not net.client.get(address, 83)
+            assert net.external.get(NODE, 30084 + n, TIMEOUT)
+            wait_for("the UDP port", lambda: exchange(net.client.udp(), (addresses[0], 84)))
+            frontends = sh("nft -nn list map ip skiff-proxy service-ips")
+            assert len(set(re.findall(rf"{addresses[0]} \. \S+ \. 8[34] : \S+ \. (\S+)", frontends))) == 1, "one pool"
 
     def test_nft_lists_every_feature(self):
         assert "Error" not in sh("nft list ruleset 2>&1")

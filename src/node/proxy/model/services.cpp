@@ -141,20 +141,27 @@ SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices) {
   return ports;
 }
 
-std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
-                                   const NodeTopology& topology) {
+PortSources sources_of(const ServicePort& port, const SlicePorts& slices) {
   using discoveryv1::AddressType;
-  std::map<Target, Endpoint> found;
+  PortSources out;
   const auto type = port.cluster_ip.v6 ? AddressType::kIPv6 : AddressType::kIPv4;
   for (auto [named, end] = slices.equal_range(port.port_name); named != end; ++named) {
     const auto [slice, slice_port] = named->second;
     const std::int64_t number = slice_port.port();
-    if (slice.address_type() != type || !is_valid_port(number) ||
-        protocol_of(slice_port.protocol()) != port.protocol) {
-      continue;
+    if (slice.address_type() == type && is_valid_port(number) && !slice.endpoints().empty() &&
+        protocol_of(slice_port.protocol()) == port.protocol) {
+      out.emplace_back(slice, static_cast<std::uint16_t>(number));
     }
+  }
+  return out;
+}
+
+std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
+                                   const NodeTopology& topology) {
+  std::map<Target, Endpoint> found;
+  for (const auto& [slice, number] : sources_of(port, slices)) {
     for (const auto endpoint : slice.endpoints()) {
-      auto e = endpoint_of(endpoint, port, static_cast<std::uint16_t>(number), topology);
+      auto e = endpoint_of(endpoint, port, number, topology);
       if (!e) continue;
       // Every skiff node holds the address of cluster DNS. That endpoint is marked as not ready
       // only so that other service proxies use the remaining ones.

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -100,6 +101,10 @@ struct SlicePort {
 using SlicePorts = std::multimap<std::string_view, SlicePort>;
 SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices);
 
+// The slices that have endpoints for a Service port, each with its number for that port.
+using PortSources = std::vector<std::pair<discoveryv1::EndpointSlice, std::uint16_t>>;
+PortSources sources_of(const ServicePort& port, const SlicePorts& slices);
+
 // The endpoints of one service port in these slices, without duplicates, in order of address.
 std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
                                    const NodeTopology& topology);
@@ -109,17 +114,19 @@ struct Backends {
   std::vector<Target> cluster;  // policy Cluster
   std::vector<Target> local;    // policy Local
   bool has_endpoints = false;   // on any node
-
-  const std::vector<Target>& internal(const ServicePort& p) const {
-    return p.internal_local ? local : cluster;
-  }
-  const std::vector<Target>& external(const ServicePort& p) const {
-    return p.external_local ? local : cluster;
-  }
 };
 // Ready endpoints; where there is none, those that serve while terminating (KEP-1669); narrowed by
 // hints when every ready endpoint has them (KEP-2433, KEP-3015).
 Backends categorize_endpoints(const std::vector<Endpoint>& endpoints, const NodeTopology& topology);
+
+// The pools of those ports of a Service that have the same endpoints, so that their size is not
+// multiplied by the number of ports. A pool that the traffic policies do not need is empty.
+struct SharedPools {
+  Pool cluster, local;
+  bool has_endpoints = false;                // on any node
+  std::set<IpAddress> on_this_node;          // all local endpoints, also the unready ones
+  std::set<std::uint16_t> cluster_ip_ports;  // of the targets in `cluster` at the cluster IP itself
+};
 
 // hostPort mappings from this node to its pods, with hostIP and protocol.
 struct HostPort {

@@ -20,7 +20,7 @@ void write_sets(nft::Batch& batch, Part address) {
   const std::vector<Part> node_port{Part::protocol, Part::port};
   const std::vector<Part> target{address, Part::port};
   for (const FrontendKind f : kFrontendKinds) {
-    // unused, pool, its size, affinity in seconds, masquerading
+    // unused, pool, its size, affinity in seconds, target port and masquerading
     batch.add_set({.name = std::string(name_of(f)),
                    .key = by_node_port(f) ? node_port : frontend,
                    .value = std::vector(5, Part::mark)});
@@ -67,9 +67,9 @@ void write_pick(nft::Batch& batch, const IpHeader& ip, FrontendKind frontend, co
 }
 
 Rule& match_masquerade_flag(Rule& rule, const IpHeader& ip, FrontendKind frontend,
-                            std::uint32_t flag) {
+                            std::uint8_t flag) {
   return look_up_frontend(rule, ip, frontend)
-      .bitwise(kFlags, kFlags, word(flag), word(0))
+      .bitwise(kFlags, kFlags, flags_word(0, flag), word(0))
       .compare_u32(Compare::neq, kFlags, 0);
 }
 

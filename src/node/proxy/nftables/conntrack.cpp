@@ -8,17 +8,33 @@
 
 namespace skiff::proxy {
 
-bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
-              const std::set<IpAddress>& local_addresses) {
+bool LiveTargets::contains(const Target& target) const {
+  if (empty()) return false;
+  if (port == 0) return targets->contains(target);
+  const auto first = targets->lower_bound({target.address, 0});
+  return target.port == port && first != targets->end() && first->address == target.address;
+}
+
+StaleFlows::StaleFlows(const std::vector<UdpFrontends>& changed,
+                       std::set<IpAddress> local_addresses)
+    : local_addresses_(std::move(local_addresses)) {
+  for (const UdpFrontends& c : changed) {
+    for (const Target& frontend : c.frontends) by_frontend_.emplace(frontend, &c.live);
+    if (c.node_port != 0) by_node_port_.emplace(c.node_port, &c.live);
+  }
+}
+
+bool StaleFlows::contains(const netlink::Flow& flow) const {
   const Target frontend{flow.original.destination, flow.original.destination_port};
   const Target backend{flow.reply.source, flow.reply.source_port};
-  for (const auto& c : changed) {
+  for (auto [it, end] = by_frontend_.equal_range(frontend); it != end; ++it) {
+    if (!it->second->contains(backend)) return true;
+  }
+  const bool is_local = frontend.address.loopback() || local_addresses_.contains(frontend.address);
+  for (auto [it, end] = by_node_port_.equal_range(frontend.port); it != end; ++it) {
     // An untranslated flow to one of this host's addresses began before the port had an endpoint.
-    const bool missed = !c.live.empty() &&
-                        (frontend.address.loopback() || local_addresses.contains(frontend.address));
-    const bool by_node_port =
-        c.node_port != 0 && frontend.port == c.node_port && (frontend != backend || missed);
-    if ((c.frontends.contains(frontend) || by_node_port) && !c.live.contains(backend)) return true;
+    const bool missed = is_local && !it->second->empty();
+    if ((frontend != backend || missed) && !it->second->contains(backend)) return true;
   }
   return false;
 }
@@ -26,11 +42,11 @@ bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& change
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed) {
   SKIFF_TRY(const auto local_addresses, netlink::local_addresses());
+  const StaleFlows stale(changed, local_addresses);
   std::vector<netlink::Flow> found;
   SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
                                  [&](const netlink::Flow& flow) {
-                                   if (is_stale(flow, changed, local_addresses))
-                                     found.push_back(flow);
+                                   if (stale.contains(flow)) found.push_back(flow);
                                  }));
   for (const auto& flow : found) {
     SKIFF_CHECK(ignore_error(Code::not_found, conntrack.remove(flow)));

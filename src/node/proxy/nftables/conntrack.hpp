@@ -2,6 +2,8 @@
 // removed endpoint. After the deletion, its next datagram starts a new flow.
 #pragma once
 
+#include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <vector>
@@ -12,18 +14,37 @@
 
 namespace skiff::proxy {
 
+// The endpoints of a port, in a set that it may share with other ports.
+struct LiveTargets {
+  std::shared_ptr<const std::set<Target>> targets;  // may be null
+  std::uint16_t port = 0;                           // unless 0, it replaces their ports
+
+  bool empty() const { return !targets || targets->empty(); }
+  bool contains(const Target& target) const;
+};
+
 // The frontends of one UDP service port and its current endpoints.
 struct UdpFrontends {
   std::set<Target> frontends;  // cluster IP, external addresses
   std::uint16_t node_port = 0;
-  std::set<Target> live;
-  bool operator==(const UdpFrontends&) const = default;
+  LiveTargets live;
 };
 
-// Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
-// `local_addresses` lists this host's addresses. Pure.
-bool is_stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
-              const std::set<IpAddress>& local_addresses = {});
+// Finds the changed ports of a flow without a search of all. `changed` must outlive it. Pure.
+class StaleFlows {
+ public:
+  // `local_addresses` lists this host's addresses.
+  explicit StaleFlows(const std::vector<UdpFrontends>& changed,
+                      std::set<IpAddress> local_addresses = {});
+  // Returns true if the flow entered through one of the frontends and leads to none of the
+  // endpoints.
+  bool contains(const netlink::Flow& flow) const;
+
+ private:
+  std::multimap<Target, const LiveTargets*> by_frontend_;
+  std::multimap<std::uint16_t, const LiveTargets*> by_node_port_;
+  std::set<IpAddress> local_addresses_;
+};
 
 // Deletes the stale flows of an IP family and returns their number. Blocking.
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,

@@ -8,6 +8,13 @@ netlink::Bytes word(std::uint32_t v) {
   return b;
 }
 
+netlink::Bytes flags_word(std::uint16_t target_port, std::uint8_t flags) {
+  netlink::Bytes b;
+  nft::append_port(b, target_port);
+  b[2] = flags;
+  return b;
+}
+
 Rule& load_frontend(Rule& rule, const IpHeader& ip) {
   const Reg protocol = ip.register_after(kKey);
   return rule.payload(Base::network, ip.destination, ip.size, kKey)
@@ -43,6 +50,13 @@ Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend) {
   }
   for (const Reg reg : {kPool, kCount, kAffinity, kFlags}) rule.meta(Meta::mark, reg);
   return rule.map(name_of(frontend), kKey, kFrontend);
+}
+
+Rule& load_target_port(Rule& rule, const IpHeader& ip, FrontendKind frontend) {
+  return (by_node_port(frontend) ? load_node_port(rule) : load_frontend(rule, ip))
+      .payload(Base::transport, kDestinationPort, 2, kFlags)  // a placeholder
+      .map(name_of(frontend), kKey, kFrontend)
+      .compare(Compare::neq, kFlags, netlink::Bytes(2));
 }
 
 Rule& from_this_node(Rule& rule, bool is_local) {

@@ -22,11 +22,14 @@ inline constexpr std::uint32_t kDestinationPort = 2;  // in the headers of TCP, 
 inline constexpr std::uint32_t kTypeLocal = 2;        // RTN_LOCAL
 
 // Masquerade flags in frontend map elements.
-inline constexpr std::uint32_t kMasqueradeAll = 1;   // every client
-inline constexpr std::uint32_t kMasqueradeNode = 2;  // the node itself
+inline constexpr std::uint8_t kMasqueradeAll = 1;   // every client
+inline constexpr std::uint8_t kMasqueradeNode = 2;  // the node itself
 
 // The bytes of a 32-bit register.
 netlink::Bytes word(std::uint32_t v);
+// The register kFlags. A `target_port` other than 0 replaces the ports in the pool. It has no
+// register of its own, because nft(8) knows no type with more than five parts.
+netlink::Bytes flags_word(std::uint16_t target_port, std::uint8_t flags);
 
 // Register assignments. An IPv6 address takes four registers, an IPv4 address one.
 inline constexpr Reg kKey{0};        // frontend map key: up to six registers
@@ -34,7 +37,7 @@ inline constexpr Reg kFrontend{5};   // that map's value: an unused word (see lo
 inline constexpr Reg kPool{6};       //   the pool,
 inline constexpr Reg kCount{7};      //   its size; replaced by the random index,
 inline constexpr Reg kAffinity{8};   //   seconds,
-inline constexpr Reg kFlags{9};      //   masquerading
+inline constexpr Reg kFlags{9};      //   see flags_word()
 inline constexpr Reg kPoolIndex{9};  // in pickers: the pool and the random index
 inline constexpr Reg kTarget{11};    // the endpoint's address and port
 // With affinity: the pool again, and the endpoint. nft 1.0 fails to load a rule that stores a field
@@ -53,6 +56,8 @@ Rule& load_node_port(Rule& rule);
 // that register is not used in keys, and the others are loaded with placeholders of the right
 // length, which the lookup overwrites. `nft list` shows the placeholders: "meta mark".
 Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend);
+// Repeats that lookup, to match the frontends that have a target port, and to load it into kFlags.
+Rule& load_target_port(Rule& rule, const IpHeader& ip, FrontendKind frontend);
 // These three overwrite only kScratch.
 Rule& mark_for_masquerade(Rule& rule);
 Rule& only_new(Rule& rule);

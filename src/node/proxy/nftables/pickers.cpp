@@ -28,11 +28,6 @@ Rule pick_random_index(Rule rule, std::uint32_t count) {
       .bitwise(kFrontend, kAffinity, netlink::Bytes(12, 0xff), netlink::Bytes(12, 0));
 }
 
-Rule to_endpoint(Rule rule, const IpHeader& ip) {
-  return rule.map("endpoints", kPoolIndex, kTarget)
-      .dnat(ip.family, kTarget, ip.register_after(kTarget));
-}
-
 // kSticky.. = the pool and target in `map`. The placeholders are as in look_up_frontend().
 Rule& map_to_member(Rule& rule, const IpHeader& ip, std::string_view map, Reg key) {
   return rule.payload(Base::transport, kDestinationPort, 2, kStickyPort)
@@ -47,7 +42,13 @@ Rule& load_client(Rule& rule, const IpHeader& ip) {
       .payload(Base::network, ip.source, ip.size, Reg{1});
 }
 
-void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& found,
+// A rule that has found an endpoint, and the registers that hold it.
+struct Choice {
+  Rule rule;
+  Reg address, port;
+};
+
+void add_affinity(std::vector<Choice>& choices, const IpHeader& ip, const Rule& found,
                   const PoolShape& shape) {
   const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
   // The client's last endpoint, as long as the pool still has it.
@@ -55,14 +56,22 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& foun
   map_to_member(load_client(reuse, ip), ip, "affinity", kKey)
       .in_set("sticky", kSticky)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
-  rules.push_back(reuse.dnat(ip.family, kStickyAddress, kStickyPort));
+  choices.push_back({std::move(reuse), kStickyAddress, kStickyPort});
   // An update does not replace an existing element's value, so delete it first. If the map is full,
   // the next rule serves the client without affinity.
   Rule remember = pick_random_index(found, shape.count);
   map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kPoolIndex)
       .change_set(Rule::SetOp::remove, "affinity", kKey, kSticky, 0)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
-  rules.push_back(remember.dnat(ip.family, kStickyAddress, kStickyPort));
+  choices.push_back({std::move(remember), kStickyAddress, kStickyPort});
+}
+
+std::vector<Choice> choose_endpoint(const IpHeader& ip, const Rule& found, const PoolShape& shape) {
+  std::vector<Choice> choices;
+  if (shape.affinity_seconds != 0) add_affinity(choices, ip, found, shape);
+  choices.push_back({pick_random_index(found, shape.count).map("endpoints", kPoolIndex, kTarget),
+                     kTarget, ip.register_after(kTarget)});
+  return choices;
 }
 
 }  // namespace
@@ -86,16 +95,21 @@ std::string picker_name(FrontendKind frontend, const PoolShape& shape) {
 }
 
 RulesPtr Pickers::get(FrontendKind frontend, const PoolShape& shape) {
-  auto& cached = cache_[picker_name(frontend, shape)];
-  if (cached) return cached;
+  const std::string name = picker_name(frontend, shape);
+  if (const auto cached = cache_.find(name); cached != cache_.end()) return cached->second;
+  std::erase_if(cache_, [](const auto& entry) { return entry.second.use_count() == 1; });
   std::vector<Rule> rules;
   for (const Protocol protocol : {Protocol::tcp, Protocol::udp, Protocol::sctp}) {
     const Rule found = look_up(ip_, frontend, protocol);
-    if (shape.affinity_seconds != 0) add_affinity(rules, ip_, found, shape);
-    rules.push_back(to_endpoint(pick_random_index(found, shape.count), ip_));
+    Rule without_port = found;
+    without_port.bitwise(kFlags, kScratch, flags_word(0xffff, 0), word(0))
+        .compare_u32(Compare::eq, kScratch, 0);
+    for (Choice& c : choose_endpoint(ip_, without_port, shape))
+      rules.push_back(c.rule.dnat(ip_.family, c.address, c.port));
+    for (Choice& c : choose_endpoint(ip_, found, shape))
+      rules.push_back(load_target_port(c.rule, ip_, frontend).dnat(ip_.family, c.address, kFlags));
   }
-  cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
-  return cached;
+  return cache_[name] = std::make_shared<const std::vector<Rule>>(std::move(rules));
 }
 
 }  // namespace skiff::proxy

@@ -50,7 +50,8 @@ netlink::Bytes target_bytes(const Target& t) {
 // Collects the nftables entries of one Service port.
 class ItemsWriter {
  public:
-  ItemsWriter(const ServicePort& port, Pickers& pickers) : port_(port), pickers_(pickers) {}
+  ItemsWriter(const ServicePort& port, Pickers& pickers, std::uint16_t target_port = 0)
+      : port_(port), pickers_(pickers), target_port_(target_port) {}
 
   Slot slot(std::string set, const IpAddress& ip) const {
     return slot(std::move(set), Target{ip, port_.port});
@@ -70,13 +71,14 @@ class ItemsWriter {
   }
 
   // Maps an address or node port to a pool, through the picker chain for the pool's size.
-  void map_to_pool(FrontendKind frontend, Slot slot, const Pool& pool, std::uint32_t flags) {
+  void map_to_pool(FrontendKind frontend, Slot slot, const Pool& pool, std::uint8_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
     ElementValue element;
-    for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds, flags}) {
+    for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds}) {
       nft::append_mark(element.value, v);
     }
+    for (const std::uint8_t byte : flags_word(target_port_, flags)) element.value.push_back(byte);
     items_.elements[std::move(slot)] = std::move(element);
     if (count == 0) return;  // the base rules have the verdict for empty pools
     Slot picker{picker_map(frontend), {}};
@@ -135,14 +137,16 @@ class ItemsWriter {
  private:
   const ServicePort& port_;
   Pickers& pickers_;
+  std::uint16_t target_port_;
   Items items_;
 };
 
 // Adds the node port, external IPs and load balancer IPs.
-void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backends,
-                  const Pool& cluster, const Pool& local, const std::string& no_endpoints_set) {
-  const std::uint32_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;
-  const bool served = !backends.external(port).empty();
+void add_external(ItemsWriter& w, const ServicePort& port, const SharedPools& pools,
+                  const std::string& no_endpoints_set) {
+  const Pool &cluster = pools.cluster, &local = pools.local;
+  const std::uint8_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;
+  const bool served = !(port.external_local ? local : cluster).targets.empty();
   std::vector<Target> frontends;
   for (const IpAddress& a : port.external_ips) frontends.push_back({a, port.port});
   for (const IpAddress& a : port.load_balancer_ips) frontends.push_back({a, port.port});
@@ -151,17 +155,17 @@ void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backe
   }
   for (const Target& f : frontends) {
     if (!served) w.add_to_set(w.slot(no_endpoints_set, f));
-    if (!backends.has_endpoints) continue;
+    if (!pools.has_endpoints) continue;
     w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", f), cluster, flags);
     if (port.external_local)
       w.map_to_pool(FrontendKind::local_ips, w.slot("local-ips", f), local, 0);
   }
   if (port.node_port != 0 && !port.node_port_ips) {
     if (!served) w.add_to_set(w.node_port_slot(no_endpoints_set + "-node-ports"));
-    if (backends.has_endpoints) {
+    if (pools.has_endpoints) {
       w.map_to_pool(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);
     }
-    if (backends.has_endpoints && port.external_local) {
+    if (pools.has_endpoints && port.external_local) {
       w.map_to_pool(FrontendKind::local_node_ports, w.node_port_slot("local-node-ports"), local, 0);
     }
   }
@@ -170,34 +174,36 @@ void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backe
 
 }  // namespace
 
-Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
-               const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers) {
+Items pool_items_of(const SharedPools& pools, const ServicePort& port, Pickers& pickers) {
   ItemsWriter w(port, pickers);
+  w.add_pool(pools.cluster);
+  w.add_pool(pools.local);
+  for (const IpAddress& address : pools.on_this_node) w.add_hairpin(address);
+  return w.take();
+}
+
+Items items_of(const ServicePort& port, const SharedPools& pools, std::uint16_t target_port,
+               Pickers& pickers) {
+  ItemsWriter w(port, pickers, target_port);
   Slot ip{"cluster-ips", {}};
   nft::append_address(ip.key, port.cluster_ip);
   w.add_to_set(std::move(ip));
   // A cluster IP that is its own endpoint is assigned to every node (DNS).
-  const Target itself{port.cluster_ip, port.port};
-  if (std::ranges::find(cluster.targets, itself) != cluster.targets.end()) {
-    w.add_to_set(w.slot("held", port.cluster_ip));
-  }
-  w.add_pool(cluster);
-  w.add_pool(local);
+  const bool is_own_endpoint = target_port == 0
+                                   ? pools.cluster_ip_ports.contains(port.port)
+                                   : target_port == port.port && !pools.cluster_ip_ports.empty();
+  if (is_own_endpoint) w.add_to_set(w.slot("held", port.cluster_ip));
 
   // Reject if there are no endpoints at all. Drop if the traffic policy excludes all of them, so
   // that clients retry and an external load balancer picks another node.
-  const std::string no_endpoints_set = backends.has_endpoints ? "dropped" : "refused";
-  if (backends.internal(port).empty()) {
+  const std::string no_endpoints_set = pools.has_endpoints ? "dropped" : "refused";
+  const Pool& internal = port.internal_local ? pools.local : pools.cluster;
+  if (internal.targets.empty()) {
     w.add_to_set(w.slot(no_endpoints_set, port.cluster_ip));
   } else {
-    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip),
-                  port.internal_local ? local : cluster, 0);
+    w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip), internal, 0);
   }
-  for (const auto& t : on_this_node) {
-    w.add_hairpin(t.address);
-  }
-  if (port.externally_accessible())
-    add_external(w, port, backends, cluster, local, no_endpoints_set);
+  if (port.externally_accessible()) add_external(w, port, pools, no_endpoints_set);
   return w.take();
 }
 

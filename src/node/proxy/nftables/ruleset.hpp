@@ -2,7 +2,8 @@
 //
 //   prerouting, output (nat) -> services: masquerade marks, then a frontend map gives the pool and
 //                               its size; the picker for pools of that size takes over
-//   pickers, one chain per size -> pick a random index, find the endpoint in `endpoints`, dnat
+//   pickers, one chain per size -> pick a random index, find the endpoint in `endpoints`, dnat;
+//                               to the frontend's target port, if it shares another port's pool
 //   fallbacks                -> dnat to the pool's first endpoint, if a commit changed the pool
 //                               while the packet was evaluated
 //   postrouting (nat)        -> masquerade marked and hairpin traffic
@@ -46,7 +47,7 @@ struct PoolShape {
 std::string picker_map(FrontendKind frontend);
 std::string picker_name(FrontendKind frontend, const PoolShape& shape);
 
-// The pickers' rules, cached by pool shape.
+// The pickers' rules, cached by pool shape while they are in use.
 class Pickers {
  public:
   explicit Pickers(bool v6 = false) : ip_(nft::ip_header(v6)) {}
@@ -65,11 +66,13 @@ std::vector<Target> reorder_targets(const std::vector<Target>& before,
 // Replaces an IP family's table with one that has no Services.
 void write_base_rules(nft::Batch& batch, const Options& options, const nft::IpHeader& ip);
 
-// Returns a Service port's nftables entries. The pools hold the reordered result of
-// categorize_endpoints(); one that the traffic policies do not need is empty.
-Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
-               const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers);
-// The same for a hostPort; `pool` holds its target.
+// Returns the nftables entries of the pools, given any of the ports that share them.
+Items pool_items_of(const SharedPools& pools, const ServicePort& port, Pickers& pickers);
+// Returns the other entries of a Service port. A `target_port` other than 0 replaces the ports in
+// the pools.
+Items items_of(const ServicePort& port, const SharedPools& pools, std::uint16_t target_port,
+               Pickers& pickers);
+// All entries of a hostPort; `pool` holds its target.
 Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers);
 
 }  // namespace skiff::proxy

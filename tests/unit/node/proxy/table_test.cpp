@@ -1,5 +1,7 @@
 #include "table.hpp"
 
+#include <fmt/format.h>
+
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/api/editor.hpp"
@@ -46,7 +48,78 @@ Count count(const Changes& c) {
   return n;
 }
 
+// A Service with affinity whose ports `first` to `last` each have another target port.
+void set_wide_service(Table& table, int first, int last, int endpoints, const char* protocol) {
+  std::string ports, targets, addresses;
+  for (int i = first; i <= last; ++i) {
+    ports += fmt::format("{{name: p{}, port: {}, protocol: {}}},", i, i, protocol);
+    targets += fmt::format("{{name: p{}, port: {}, protocol: {}}},", i, 8000 + i, protocol);
+  }
+  for (int i = 1; i <= endpoints; ++i)
+    addresses += fmt::format("{{addresses: [10.42.{}.{}]}},", i / 250, i % 250);
+  const api::Value wide = *api::parse_yaml(
+      "metadata: {namespace: d, name: s}\n"
+      "spec: {clusterIP: 10.43.0.1, sessionAffinity: ClientIP, ports: [" +
+      ports + "]}");
+  const api::Value all = *api::parse_yaml("addressType: IPv4\nports: [" + targets +
+                                          "]\nendpoints: [" + addresses + "]");
+  table.update({"d", "s"}, corev1::Service(wide), {discoveryv1::EndpointSlice(all)});
+}
+
 }  // namespace
+
+TEST_CASE("a Service's elements grow with the sum of its ports and endpoints") {
+  const auto elements = [](int n) {
+    Table table({});
+    set_wide_service(table, 1, n, n, "TCP");
+    CHECK(table.service_ports() == static_cast<std::size_t>(n));
+    const std::size_t added = count(table.take_changes()).added;
+    table.remove({"d", "s"});
+    CHECK(table.endpoints() == 0);
+    CHECK(table.take_everything().empty());
+    return added;
+  };
+  CHECK(elements(600) <= 4 * elements(150));
+}
+
+TEST_CASE("a new port joins the pool of the others, which keep their affinity") {
+  Table table({});
+  set_wide_service(table, 2, 3, 5, "TCP");
+  table.take_changes();
+  set_wide_service(table, 1, 3, 5, "TCP");
+  CHECK(count(table.take_changes()) == Count{0, 0, 1, 0});
+}
+
+TEST_CASE("UDP ports that share a pool have their own stale flows") {
+  Table table({});
+  set_wide_service(table, 1, 2, 2, "UDP");
+  table.take_udp_changes();
+  set_wide_service(table, 1, 2, 2, "UDP");
+  CHECK(table.take_udp_changes().empty());
+  set_wide_service(table, 1, 2, 1, "UDP");
+  const auto changed = table.take_udp_changes();
+  const auto is_stale = [&](std::uint16_t port, const char* endpoint, std::uint16_t target_port) {
+    const IpAddress client = *IpAddress::parse("10.42.0.9");
+    netlink::Flow flow;
+    flow.original = {client, *IpAddress::parse("10.43.0.1"), 40000, port};
+    flow.reply = {*IpAddress::parse(endpoint), client, target_port, 40000};
+    return StaleFlows(changed).contains(flow);
+  };
+  CHECK_FALSE(is_stale(1, "10.42.0.1", 8001));
+  CHECK_FALSE(is_stale(2, "10.42.0.1", 8002));
+  CHECK(is_stale(2, "10.42.0.1", 8001));
+  CHECK(is_stale(1, "10.42.0.2", 8001));
+  CHECK(is_stale(2, "10.42.0.2", 8002));
+}
+
+TEST_CASE("unused pickers are not kept") {
+  Pickers pickers;
+  const std::weak_ptr unused = pickers.get(FrontendKind::service_ips, {1, 10});
+  const RulesPtr used = pickers.get(FrontendKind::service_ips, {1, 20});
+  pickers.get(FrontendKind::service_ips, {1, 30});
+  CHECK(unused.expired());
+  CHECK(pickers.get(FrontendKind::service_ips, {1, 20}) == used);
+}
 
 TEST_CASE("endpoints keep their indexes as far as possible") {
   struct Case {
@@ -224,7 +297,7 @@ endpoints: [{addresses: [10.42.0.2], conditions: {ready: false, terminating: tru
     flow.protocol = 17;
     flow.original = {ip("10.42.0.9"), ip(c.front), 40000, c.front_port};
     flow.reply = {ip(c.back), ip("10.42.0.9"), c.back_port, 40000};
-    CHECK(is_stale(flow, udp) == c.stale);
+    CHECK(StaleFlows(udp).contains(flow) == c.stale);
   }
 }
 
