@@ -69,8 +69,14 @@ void match_intervals(const Rule& start, nft::IntervalSet set, const std::string&
   }
 }
 
+// The only namespace in which the selectors can match pods, or "" if they can in any.
+const std::string& scope_of(const std::vector<PolicyPods>& selectors) {
+  return std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns;
+}
+
+// Starts with the scope, so that a pod is compared only with the groups that can contain it.
 std::string group_key(const std::vector<PolicyPods>& selectors) {
-  std::string key;
+  std::string key = scope_of(selectors) + "/";
   for (const PolicyPods& pods : selectors) key += pods.to_string() + "\n";
   return key;
 }
@@ -205,8 +211,7 @@ void PolicyTable::count_group_reference(const std::vector<PolicyPods>& selectors
   const std::string key = group_key(selectors);
   auto& group = groups_[key];
   if (!count_reference(group.references, ns, add)) return;
-  // Each selector is for the policy's namespace or, with "", for any.
-  dirty_namespaces_.insert(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
+  dirty_namespaces_.insert(scope_of(selectors));
   if (group.references.empty()) {
     groups_.erase(key);
   } else if (group.id == 0) {
@@ -261,7 +266,7 @@ void PolicyTable::set_policy(const NamespacedName& key, api::networkingv1::Netwo
   if (previous) count_references(previous.mapped().policy, false);
   chains_.clear();
   overflowing_.erase(key.ns);
-  mark_pods_dirty(key.ns);
+  dirty_namespaces_.insert(key.ns);
 }
 
 void PolicyTable::enable_all() {
@@ -292,9 +297,11 @@ bool PolicyTable::disable_largest() {
 }
 
 bool PolicyTable::selects(const std::string& ns, const api::Value& labels) const {
-  return std::ranges::any_of(policies_, [&](const auto& entry) {
-    return entry.second.policy.ns == ns && entry.second.policy.pods.matches(labels);
-  });
+  for (auto it = policies_.lower_bound({ns, ""}); it != policies_.end() && it->first.ns == ns;
+       ++it) {
+    if (it->second.policy.pods.matches(labels)) return true;
+  }
+  return false;
 }
 
 void PolicyTable::set_namespace(const std::string& name, const Value* labels) {
@@ -423,12 +430,14 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
   std::vector<std::string> names;
   for (auto it = policies_.lower_bound({key.ns, ""});
        it != policies_.end() && it->first.ns == key.ns; ++it) {
+    ++comparisons_;
     const Policy& policy = it->second.policy;
     if (!(direction == Direction::in ? policy.ingress : policy.egress)) continue;
     if (!policy.pods.matches(pod.labels)) continue;
     names.push_back(it->first.name);
     if (it->second.disabled) continue;
     const nft::Items& allowed = direction == Direction::in ? it->second.in : it->second.out;
+    comparisons_ += allowed.sets.size();
     items.sets.insert(allowed.sets.begin(), allowed.sets.end());
     for (const auto& chain : allowed.chains) {
       items.chains.insert(chain);
@@ -464,17 +473,25 @@ void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& po
     }
     return count <= kMaxElementsPerPod;
   };
-  for (const auto& [text, group] : groups_) {
-    const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
-    if (std::ranges::none_of(group.value, matches) || !fits(group.references)) continue;
-    Slot peer{"peers", mark(group.id)};
-    nft::append_address(peer.key, pod.address);
-    items.elements[std::move(peer)] = {};
+  const auto matches = [&](const PolicyPods& pods) {
+    ++comparisons_;
+    return in_group(pods, key.ns, pod);
+  };
+  for (const std::string& scope : {key.ns + "/", std::string("/")}) {
+    for (auto it = groups_.lower_bound(scope); it != groups_.end() && it->first.starts_with(scope);
+         ++it) {
+      const auto& group = it->second;
+      if (std::ranges::none_of(group.value, matches) || !fits(group.references)) continue;
+      Slot peer{"peers", mark(group.id)};
+      nft::append_address(peer.key, pod.address);
+      items.elements[std::move(peer)] = {};
+    }
   }
-  if (named_ports_.empty()) return;
+  if (named_ports_.empty() || pod.ports.empty()) return;
   std::multimap<std::string, const NamedPort*> ports;
   for (const NamedPort& port : pod.ports) ports.emplace(port_key(port.name, port.protocol), &port);
   for (const auto& [names, group] : named_ports_) {
+    comparisons_ += names.size();
     for (const std::string& name : names) {
       const auto [first, last] = ports.equal_range(name);
       for (auto it = first; it != last && fits(group.references); ++it) {
@@ -509,9 +526,9 @@ void PolicyTable::update_pod(const NamespacedName& key) {
 std::size_t PolicyTable::recompute_some() {
   constexpr std::size_t kComparisons = 50'000, kCostOfPod = 50;
   for (const std::string& ns : std::exchange(dirty_namespaces_, {})) mark_pods_dirty(ns);
-  for (std::size_t spent = 0; spent < kComparisons && !dirty_.empty();) {
+  for (comparisons_ = 0; comparisons_ < kComparisons && !dirty_.empty();
+       comparisons_ += kCostOfPod) {
     update_pod(dirty_.extract(dirty_.begin()).value());
-    spent += kCostOfPod + groups_.size() + named_ports_.size() + policies_.size();
   }
   return dirty_.size();
 }

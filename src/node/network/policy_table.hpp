@@ -112,6 +112,7 @@ class PolicyTable {
   std::set<std::string> dirty_namespaces_;  // whose pods are dirty too; "" for all
   std::set<std::string> overflowing_;       // namespaces logged since the last change of a policy
   std::uint32_t next_id_ = 1;
+  std::size_t comparisons_ = 0;  // in the current call of recompute_some()
   nft::RulesetState ruleset_;
 };
 

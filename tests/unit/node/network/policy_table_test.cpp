@@ -72,6 +72,25 @@ TEST_CASE("NetworkPolicy parsing") {
   CHECK(p.in[1].ports.empty());
 }
 
+TEST_CASE("a pod is not compared with the policies of other namespaces") {
+  const auto rounds = [](int namespaces) {
+    PolicyTable table;
+    for (int i = 0; i < namespaces; ++i) {
+      const std::string ns = "n" + std::to_string(i);
+      const api::Value own =
+          yaml("{metadata: {namespace: " + ns +
+               "}, spec: {podSelector: {}, ingress: [{from: [{podSelector: {}}]}]}}");
+      table.set_policy({ns, "p"}, NetworkPolicy(own));
+      table.set_pod({ns, "a"}, pod(i, "a"), false);
+    }
+    int count = 1;
+    while (table.recompute_some() > 0) ++count;
+    CHECK(members(table.take_changes(), "peers") == static_cast<std::size_t>(namespaces));
+    return count;
+  };
+  CHECK(rounds(2000) <= 4 * rounds(500));
+}
+
 TEST_CASE("unset policyTypes are derived from the rules") {
   CHECK(parse_policy(*policy("{podSelector: {}}")).ingress);
   CHECK_FALSE(parse_policy(*policy("{podSelector: {}}")).egress);
