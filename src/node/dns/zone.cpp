@@ -18,6 +18,7 @@ constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kHeadlessLabel = "service.kubernetes.io/headless";
 constexpr const char* kByService = "service-name";  // shared with the service proxy
 constexpr const char* kByAddress = "dns/address";
+constexpr const char* kByHost = "dns/host";
 constexpr std::string_view kReverse4("\7in-addr\4arpa\0", 14);
 constexpr std::string_view kReverse6("\3ip6\4arpa\0", 10);
 
@@ -96,6 +97,30 @@ std::vector<std::string> addresses_of_headless(EndpointSlice slice) {
   return keys;
 }
 
+template <class F>
+void for_each_endpoint(EndpointSlice slice, const F& visit) {
+  for (const auto endpoint : slice.endpoints()) {
+    // Absent means ready. Services that publish unready addresses have them as ready here.
+    if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+    for (const auto& text : endpoint.addresses()) {
+      const auto ip = IpAddress::parse(text);
+      if (ip) visit(*ip, endpoint.hostname().empty() ? dashed(*ip) : endpoint.hostname());
+    }
+  }
+}
+
+// "NAMESPACE/SERVICE/HOST" for each endpoint. Hosts in slices without the label are rarely asked
+// for, so to save memory, these slices have only the key "NAMESPACE/SERVICE".
+std::vector<std::string> hosts_of(EndpointSlice slice) {
+  const std::string service = service_of(slice).to_string();
+  if (!slice.labels().contains(kHeadlessLabel)) return {service};
+  std::vector<std::string> keys;
+  for_each_endpoint(slice, [&](const IpAddress&, const std::string& host) {
+    keys.push_back(service + "/" + host);
+  });
+  return keys;
+}
+
 }  // namespace
 
 // Collects the records that answer one question.
@@ -148,18 +173,6 @@ class Zone::Lookup {
   }
 
  private:
-  template <class F>
-  static void for_each_endpoint(EndpointSlice slice, const F& visit) {
-    for (const auto endpoint : slice.endpoints()) {
-      // Absent means ready. Services that publish unready addresses have them as ready here.
-      if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
-      for (const auto& text : endpoint.addresses()) {
-        const auto ip = IpAddress::parse(text);
-        if (ip) visit(*ip, endpoint.hostname().empty() ? dashed(*ip) : endpoint.hostname());
-      }
-    }
-  }
-
   std::vector<Ptr<EndpointSlice>> slices_of(Service service) const {
     return zone_.slices_.by_index(kByService, service.key().to_string());
   }
@@ -247,17 +260,24 @@ class Zone::Lookup {
     if (question_.type == type::srv) return lookup_srv(service, "", "");
     for (const IpAddress& ip : cluster_ips(service)) add_address(ip);
     if (!is_headless(service)) return;
+    using api::discoveryv1::AddressType;
     for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
+      if (full()) return;
+      const std::uint16_t held = slice->address_type() == AddressType::kIPv6 ? type::aaaa : type::a;
+      if (question_.type != held && question_.type != type::any) continue;
       for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string&) { add_address(ip); });
     }
   }
 
   void lookup_hostname(Service service, std::string_view host) {
     if (!is_headless(service)) return;
-    for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
-      for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& name) {
-        if (name == host) add_address(ip);
-      });
+    const std::string unlabeled = service.key().to_string();
+    for (const std::string& key : {fmt::format("{}/{}", unlabeled, host), unlabeled}) {
+      for (const Ptr<EndpointSlice>& slice : zone_.slices_.by_index(kByHost, key)) {
+        for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& name) {
+          if (name == host) add_address(ip);
+        });
+      }
     }
   }
 
@@ -272,28 +292,35 @@ class Zone::Lookup {
   void lookup_srv(Service service, std::string_view name, std::string_view protocol) {
     const auto wanted = [&](auto port) {
       if (name.empty()) return true;
-      return protocol_label(port.protocol()) == protocol && "_" + port.name() == name;
+      return name.starts_with('_') && port.name() == name.substr(1) &&
+             protocol_label(port.protocol()) == protocol;
+    };
+    const auto done = [&] {
+      return full() || (exists_ && question_.type != type::srv && question_.type != type::any);
     };
     const Name service_fqdn = service_name(service.key());
     if (!is_headless(service)) {
+      const std::vector<IpAddress> ips = cluster_ips(service);
       for (const auto port : service.spec().ports()) {
+        if (done()) return;
         if (!wanted(port)) continue;
-        for (const IpAddress& ip : cluster_ips(service)) {
-          add_srv(port.port(), 100, service_fqdn, ip);
-        }
+        for (const IpAddress& ip : ips) add_srv(port.port(), 100, service_fqdn, ip);
       }
       return;
     }
     for (const Ptr<EndpointSlice>& slice : slices_of(service)) {
+      std::set<std::int64_t> numbers;  // an answer has no duplicates
       for (const auto port : slice->ports()) {
-        if (full() || (exists_ && question_.type != type::srv && question_.type != type::any))
-          return;
-        if (!wanted(port)) continue;
+        if (done()) return;
+        if (!wanted(port) || !numbers.insert(port.port()).second) continue;
+        bool has_ready = false;
         for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& host) {
+          has_ready = true;
           Name target = service_fqdn;
           prepend(target, host);
           add_srv(port.port(), 100, target, ip);
         });
+        if (!has_ready) break;
       }
     }
   }
@@ -327,6 +354,7 @@ Zone::Zone(client::InformerFactory& informers, Name domain, const Options& optio
     return keys;
   });
   slices_.add_index(kByAddress, addresses_of_headless);
+  slices_.add_index(kByHost, hosts_of);
   slices_.add_index(kByService, [](EndpointSlice slice) {
     return std::vector<std::string>{service_of(slice).to_string()};
   });
