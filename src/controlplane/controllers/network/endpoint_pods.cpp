@@ -88,20 +88,24 @@ Document<discoveryv1::Endpoint> endpoint_of(corev1::Service service, corev1::Pod
   return out;
 }
 
-// The distinct results of resolve_ports() for a Service's pods. It is called once for pods with
-// the same named ports, so the cost is not the product of ports and pods. The pods must outlive it.
+// The distinct results of resolve_ports() for a Service's pods. It is called once for pods that
+// agree on the named ports that the Service uses, so the cost is not the product of ports and pods.
+// The pods must outlive it.
 class PortLists {
  public:
-  explicit PortLists(corev1::Service service)
-      : service_(service),
-        depends_on_pod_(std::ranges::any_of(service.spec().ports(), [](corev1::ServicePort port) {
-          return port.target_port().is_string();
-        })) {}
+  explicit PortLists(corev1::Service service) : service_(service) {
+    for (const corev1::ServicePort port : service.spec().ports()) {
+      if (port.target_port().is_string())
+        targets_.emplace(port.target_port().as_string(), protocol_or_tcp(port.protocol()));
+    }
+  }
 
   // The list's canonical JSON and the list. Equal lists have the same address.
   using List = std::pair<const std::string, SlicePorts>;
   const List* of(corev1::Pod pod) {
-    const List*& known = by_names_[depends_on_pod_ ? named_ports_of(pod) : NamedPorts()];
+    NamedPorts named = targets_.empty() ? NamedPorts() : named_ports_of(pod);
+    std::erase_if(named, [this](const auto& port) { return !targets_.contains(port.first); });
+    const List*& known = by_names_[std::move(named)];
     if (known != nullptr) return known;
     SlicePorts ports = resolve_ports(service_, pod);
     std::string key;
@@ -111,7 +115,7 @@ class PortLists {
 
  private:
   corev1::Service service_;
-  bool depends_on_pod_;
+  std::set<NamedPorts::key_type> targets_;
   std::map<std::string, SlicePorts> lists_;
   std::map<NamedPorts, const List*> by_names_;
 };
