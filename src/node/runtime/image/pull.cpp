@@ -16,6 +16,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -52,6 +53,14 @@ Result<void> write_chunk(const std::string& path, const std::string& data, bool 
   return files::write_all(file.get(), data, path);
 }
 
+// Pulls share a download, and its part file, only if the same servers send it. Otherwise the author
+// of an image could delay the others that have its layers, or damage what they resume.
+std::string download_name(const Fetch& fetch, const Descriptor& layer) {
+  const std::string& repository = fetch.origin.repository;
+  return sha256_hex(fmt::format("{} {} {}", layer.digest,
+                                repository.substr(0, repository.find('/')), join(layer.urls, " ")));
+}
+
 bool is_retryable(const Error& e) {
   return e.code == Code::unavailable || e.code == Code::timeout ||
          e.code == Code::too_many_requests;
@@ -67,6 +76,9 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       downloaded_bytes == 0 ||
       (stream->status() == 200 && !range.starts_with(fmt::format("bytes {}-", downloaded_bytes)));
   if (truncate) downloaded_bytes = 0;
+  // A size of 0 means that it is unknown. A larger layer than the limit could not be unpacked.
+  const std::uint64_t limit = fetch->state->options.limits.layer_bytes;
+  const std::uint64_t max_bytes = layer.size == 0 ? limit : std::min(layer.size, limit);
   bool ended = stream->status() == 416;
   while (!ended) {
     std::string data;
@@ -83,8 +95,10 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       data += *piece;
     }
     downloaded_bytes += data.size();
-    if (layer.size != 0 && downloaded_bytes > layer.size) {
-      co_return invalid(fmt::format("received more than the expected {} bytes", layer.size));
+    if (downloaded_bytes > max_bytes) {
+      co_await fetch->state->env.blocking->run([&path] { return ::unlink(path.c_str()); });
+      co_return invalid(fmt::format("received more than the {} {} bytes",
+                                    max_bytes == layer.size ? "expected" : "limit of", max_bytes));
     }
     const bool overwrite = std::exchange(truncate, false);
     if (early != nullptr && overwrite) early->before_overwrite();
@@ -201,7 +215,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
                                    std::string diff_id) {
   auto& state = *fetch->state;
   const LayerDigests digests{diff_id, sha256_digest_hex(layer.digest)};
-  const std::string path = state.disk.part_path(digests.digest);
+  const std::string path = state.disk.part_path(download_name(*fetch, layer));
   if (state.peers && !state.disk.cache()) {
     auto got = co_await download_from_peers(fetch, layer, digests, path);
     if (got) {
@@ -254,8 +268,8 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
   while (!fetch->error && fetch->next < fetch->pending_layers.size()) {
     const auto [layer, diff_id] = fetch->pending_layers[fetch->next++];
     auto& state = *fetch->state;
-    // Pulls that share a layer share its part file, so only one at a time may download it.
-    const KeyedMutex::Lock lock = co_await state.downloads.lock(layer.digest);
+    // Only one pull at a time may write a part file.
+    const KeyedMutex::Lock lock = co_await state.downloads.lock(download_name(*fetch, layer));
     const Result<void> got =
         co_await contain(state.env, "runtime", layer.digest, provide_layer(fetch, layer, diff_id));
     if (!got && !fetch->error) fetch->error = annotate(got.error(), "layer " + layer.digest);

@@ -188,7 +188,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
-  KeyedMutex downloads{env.executor};                            // by layer digest
+  KeyedMutex downloads{env.executor};                            // by the name of the part file
   // The bytes so far of the layers that a pull of this or another process is downloading.
   std::map<std::string, std::uint64_t> received;  // by digest, in hexadecimal
   std::function<bool(const std::string&)> in_use;

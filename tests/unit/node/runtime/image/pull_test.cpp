@@ -25,9 +25,14 @@ class FakeRegistry final : public http::Handler {
   }
   ~FakeRegistry() override { loop_.run(server_.stop(0s)); }
   std::string host() const { return fmt::format("localhost:{}", server_.port()); }
+  std::string part_name() const {
+    return sha256_hex(digest_of(parts.layer) + " " + host() + " ") + ".part";
+  }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     ++requests[request.path];
+    while (holds_layer && request.path.ends_with(digest_of(parts.layer)))
+      co_await loop_.clock.sleep_for(1ms);
     exchange.respond(answer(request));
     co_return;
   }
@@ -37,7 +42,8 @@ class FakeRegistry final : public http::Handler {
   bool tokens = false;
   bool damaged = false;  // the layer's bytes are not what the digest says
   bool redirects = false;
-  bool oauth = false;  // the token server knows only POST
+  bool holds_layer = false;  // its requests get no answer meanwhile
+  bool oauth = false;        // the token server knows only POST
   int range_status = 206;
   int broken_blobs = 0;  // initial layer requests that get 503
   std::map<std::string, int> requests;
@@ -201,7 +207,7 @@ TEST_CASE("pulling images") {
   SECTION("a broken download is tried again, from where it was") {
     registry.broken_blobs = 1;
     const auto& layer = registry.parts.layer;
-    write_file(dir.path / "ingest" / (sha256_hex(layer) + ".part"), layer.substr(0, 700));
+    write_file(dir.path / "ingest" / registry.part_name(), layer.substr(0, 700));
     REQUIRE(loop.run(store->pull(ref)).has_value());
     CHECK(registry.ranges == std::vector<std::string>{"bytes=700-", "bytes=700-"});
   }
@@ -276,13 +282,51 @@ TEST_CASE("pulling from unusual registries") {
   SECTION("a range may come with status 200") {
     registry.range_status = 200;
     const auto& layer = registry.parts.layer;
-    write_file(dir.path / "ingest" / (sha256_hex(layer) + ".part"), layer.substr(0, 700));
+    write_file(dir.path / "ingest" / registry.part_name(), layer.substr(0, 700));
     CHECK(loop.run(store->pull(ref)).has_value());
   }
   SECTION("anonymous tokens") {
     registry.tokens = true;
     CHECK(loop.run(store->pull(ref)).has_value());
   }
+}
+
+TEST_CASE("a layer of unknown size is downloaded only up to the limit") {
+  RealLoop loop;
+  FakeRegistry registry(loop);
+  TestImage& parts = registry.parts;
+  const std::string size = fmt::format(R"("size":{}}}])", parts.layer.size());
+  parts.manifest.replace(parts.manifest.find(size), size.size(), R"("size":0}])");
+  const Scratch dir;
+  ImageOptions options = Store::options(dir.path, "");
+  options.limits.layer_bytes = 100;
+  ImageStore store(loop.env, options);
+  REQUIRE(loop.run(store.open()).has_value());
+  const auto image =
+      loop.run(store.pull(registry.host() + "/team/app@" + digest_of(parts.manifest)));
+  loop.run(store.stop());
+  REQUIRE_FALSE(image.has_value());
+  CHECK(image.error().message.ends_with("received more than the limit of 100 bytes"));
+  CHECK(fs::is_empty(dir.path / "ingest"));
+}
+
+TEST_CASE("a registry that withholds a layer does not delay its pull from another") {
+  RealLoop loop;
+  FakeRegistry slow(loop), fast(loop);
+  const Scratch dir;
+  Store store(loop, dir.path);
+  slow.holds_layer = true;
+  const auto pull_slowly = [](ImageStore* images, std::string ref) -> Task<void> {
+    CHECK((co_await images->pull(ref)).has_value());
+  };
+  const std::string layer = "/v2/team/app/blobs/" + digest_of(slow.parts.layer);
+  TaskGroup group(loop.io.get_executor());
+  group.spawn("slow pull", pull_slowly(&store.store, slow.host() + "/team/app:1"));
+  while (slow.requests[layer] == 0) loop.run(loop.clock.sleep_for(1ms));
+  CHECK(loop.run(store->pull(fast.host() + "/team/app:1")).has_value());
+  CHECK(group.size() == 1);
+  slow.holds_layer = false;
+  loop.run(group.join());
 }
 
 TEST_CASE("failed pulls use upstream's messages") {
