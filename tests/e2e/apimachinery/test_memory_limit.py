@@ -235,6 +235,25 @@ def test_a_full_server_serves_restarts_and_can_be_emptied(server, api):
 
 
 @pytest.mark.full
+@pytest.mark.isolated
+def test_the_namespace_with_the_most_events_loses_its_oldest(api):
+    def record(ns, name, size):
+        event = manifest("Event", name, involvedObject={"namespace": ns}, message="x" * size)
+        return send(api, "POST", f"/api/v1/namespaces/{ns}/events", event)
+
+    noisy = api.create_namespace("noisy")
+    assert record("default", "kept", 10) == 201
+    count = next(i for i in range(400) if record("noisy", f"e{i}", 900_000) != 201)
+
+    def is_stored(i):
+        return send(api, "GET", noisy.path("events", f"e{i}")) != 404
+
+    wait_for("the deletion", lambda: not is_stored(count // 3))
+    wait_for("a large write", lambda: send(api, "POST", MAPS, large_map("afterwards")) == 201)
+    assert "kept" in api.names("events")
+
+
+@pytest.mark.full
 def test_a_full_namespace_can_be_listed_and_deleted(server, api):
     full = api.create_namespace("full")
     full.wait("configmap", "kube-root-ca.crt")

@@ -1,5 +1,7 @@
 // Deletes Events after Options::event_ttl. Each write records a deadline, and one timer, set to the
 // earliest, removes Events that were not updated since. Idle when there are no Events.
+//
+// No quota counts Events, so when memory is low, the namespace with the most loses its oldest.
 #pragma once
 
 #include <deque>
@@ -11,11 +13,16 @@
 
 namespace skiff::registry {
 
+// A namespace whose objects take no more than this is not the cause of a memory shortage.
+std::size_t small_namespace_bytes();
+
 class EventExpiry {
  public:
   explicit EventExpiry(Env env) : env_(env), changed_(env.executor) {}
 
   void schedule(const store::Item& item, Duration lifetime);
+  // Call when a write is refused for lack of memory.
+  void report_low_memory();
   // Runs until cancelled. `store` outlives the task.
   Task<void> run(store::Store* store);
 
@@ -29,9 +36,13 @@ class EventExpiry {
     }
   };
   std::vector<store::Op> take_expired(store::Store& store);
+  Task<void> wait_low_memory();
+  Task<void> drop_largest(store::Store* store);
 
   Env env_;
   Signal changed_;
+  bool low_memory_ = false;
+  TimePoint next_drop_{};
   // As many as there were Event writes in one lifetime. After a restart, they are added in the
   // order of their keys.
   std::priority_queue<Entry, std::deque<Entry>, std::greater<>> entries_;

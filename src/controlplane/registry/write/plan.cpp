@@ -165,7 +165,7 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
 // Whether the namespace is too small to be the cause of a memory shortage.
 bool is_small_namespace(const Core& core, const std::string& ns, std::size_t added_bytes) {
   constexpr std::size_t kPage = 64;
-  Budget bytes(std::min<std::size_t>(MemoryMonitor::limit() / 128, 8U << 20U));
+  Budget bytes(small_namespace_bytes());
   if (!bytes.spend(added_bytes)) return false;
   for (const api::ResourcePtr& resource : storage_resources(core.catalog)) {
     if (!resource->namespaced) continue;
@@ -349,7 +349,10 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
         plan.was_too_large ? std::string_view() : managed_fields_after(plan);
     op = put_op(call.resource, std::move(key), plan.document, managed_fields, expect, spec);
   }));
-  if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
+  if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) {
+    call.core.expiry.report_low_memory();
+    return low_memory_error();
+  }
   plan.op = std::move(op);
   return {};
 }
