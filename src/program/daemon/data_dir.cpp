@@ -8,6 +8,7 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -82,23 +83,27 @@ Result<void> check_not_lost(const std::string& path) {
   return invalid(path + " is missing or empty, but this data directory has held a cluster");
 }
 
-Result<std::string> archive_damaged_database(const std::string& data_dir) {
+Result<std::string> make_damaged_directory(const std::string& data_dir) {
   constexpr int kMaxKept = 3;
   int number = 1;
   const auto directory = [&] { return fmt::format("{}/damaged/{}", data_dir, number); };
   while (number < kMaxKept && !is_missing_or_empty(directory())) ++number;
+  SKIFF_CHECK(files::make_private_directory(directory()));
+  return directory();
+}
+
+Result<std::string> archive_damaged_database(const std::string& data_dir) {
+  SKIFF_TRY(std::string directory, make_damaged_directory(data_dir));
   std::error_code ec;
   // A write-ahead log that is left from the previous database would corrupt this one.
-  if (cmdutil::path_exists(data_dir + "/state.db")) fs::remove(directory() + "/state.db-wal", ec);
-  fs::create_directories(directory(), ec);
-  if (ec) return errno_error(ec.value(), "failed to create " + directory());
+  if (cmdutil::path_exists(data_dir + "/state.db")) fs::remove(directory + "/state.db-wal", ec);
   // The database goes first: without it, the next start does not use what is left.
   for (const char* name : {"/state.db", "/state.db-wal", "/state.db-shm", "/state.db-mark"}) {
     if (!cmdutil::path_exists(data_dir + name)) continue;
-    fs::rename(data_dir + name, directory() + name, ec);
+    fs::rename(data_dir + name, directory + name, ec);
     if (ec) return errno_error(ec.value(), "failed to move " + data_dir + name);
   }
-  return directory();
+  return directory;
 }
 
 void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs) {

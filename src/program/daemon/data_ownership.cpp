@@ -65,6 +65,8 @@ constexpr std::string_view kDataEntries[] = {
     "state.db-mark",
     "state.db-shm",
     "state.db-wal",
+    "state.db.new-journal",
+    "state.db.new-wal",
     "static",
     "static-pods",
     "storage",

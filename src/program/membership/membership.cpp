@@ -1,10 +1,12 @@
 #include "skiff/program/membership/membership.hpp"
 
 #include "raft_membership.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/storage/store/format.hpp"
+#include "skiff/storage/store/repair.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -19,7 +21,13 @@ class SingleServer final : public ClusterMembership {
     if (!options_.uses_sqlite()) return store::make_memory_log();
     store::SqliteOptions sqlite = options_.sqlite;
     sqlite.encryptor = std::move(encryptor);
-    return store::open_sqlite_log(env_, std::move(sqlite));
+    store::RepairOptions repair;
+    for (const api::Resource& resource : api::resources()) {
+      if (resource.is_volatile)
+        repair.expendable.push_back(registry::key_range({&resource, "", "", ""}));
+    }
+    repair.make_directory = std::bind_front(daemon::make_damaged_directory, node_.data_dir);
+    return store::open_repairable_log(env_, std::move(sqlite), std::move(repair));
   }
   bool shared() const override { return false; }
   Task<Result<void>> admit(ServerRecord /*record*/) override {

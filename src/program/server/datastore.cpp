@@ -82,8 +82,10 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
   SKIFF_CO_TRY(auto log, with_advice(membership->open_log(encryption->encryptor())));
   const store::StoreOptions store_options{.paging = paging_options(node_.data_dir)};
   const Env store_env = critical_component_env(env_, "store");
+  auto* const repairable = dynamic_cast<store::RepairableLog*>(log.get());
   auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
   SKIFF_CO_TRY(store, with_advice(std::move(opened)));
+  database = repairable;
   if (!https) SKIFF_CO_CHECK(listen());
   co_return Result<void>();
 }
@@ -114,6 +116,7 @@ Task<void> Datastore::close_store() {
   if (!store) co_return;
   const Result<void> closed = co_await store->close();
   if (!closed) log::error("server", "failed to close the datastore", {{"error", closed.error()}});
+  database = nullptr;
   store.reset();
 }
 

@@ -10,6 +10,7 @@
 #include "connection_threads.hpp"
 #include "failover_client.hpp"
 #include "leader.hpp"
+#include "scrubber.hpp"
 #include "served_api.hpp"
 #include "skiff/api/client/strand_client.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
@@ -168,6 +169,8 @@ class Server {
     daemon::free_space_if_full(node_.data_dir, kubelet::remove_rotated_logs);
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
     if (options_.membership.cluster_reset) co_return Result<void>();
+    scrubber_ = &exits_.make<Scrubber>(env_, node_, datastore_, supervision_);
+    exits_.defer_task("the scrubber", [this] { return scrubber_->finish(); });
     datastore_.mux.explain_unavailability([this] { return datastore_.membership->check(); });
     SKIFF_CO_CHECK(co_await datastore_.membership->wait_for_state(datastore_.store.get()));
     SKIFF_CO_CHECK(co_await membership::adopt_cluster_version(&clock_, datastore_.store.get(),
@@ -176,6 +179,7 @@ class Server {
                                                        node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
     const auto node_warnings = [this](cmdutil::StatusWarnings* warnings) {
+      scrubber_->append_warnings(*warnings);
       return call_on(node_strand_.env.executor, [this, warnings] {
         if (worker_) worker_->problems().append_unpublished(*warnings);
       });
@@ -334,6 +338,8 @@ class Server {
       supervise(env_, "disk-reserve", tasks_, [this](TaskGroup& group) {
         group.spawn("disk reserve", daemon::restore_reserve(env_, node_.data_dir));
       });
+      supervise(env_, "scrubber", tasks_,
+                [this](TaskGroup& group) { group.spawn("scrubber", scrubber_->run()); });
     }
     if (!host_.addresses.node_ip_detected) return;
     supervise(env_, "node-address", api.tasks,
@@ -443,7 +449,8 @@ class Server {
   bool stop_requested_ = false;
   int exit_code_ = 0;  // after a requested stop
   Datastore datastore_{env_, node_, options_.membership, options_.certificates, options_.access};
-  daemon::ExitStack exits_;             // owns all other components
+  daemon::ExitStack exits_;  // owns all other components
+  Scrubber* scrubber_ = nullptr;
   FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
 };
 

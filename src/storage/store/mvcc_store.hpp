@@ -73,6 +73,9 @@ class MvccStore final : public Store {
     return pager_.page_in(std::move(range), limit, detail);
   }
   Task<Result<void>> close() override;
+  Task<Result<void>> recover_values(Pager::OtherCopy other) {
+    return pager_.recover_all(std::move(other));
+  }
 
  private:
   // Callbacks from a shared log. A separate class, because both interfaces have a

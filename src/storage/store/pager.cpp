@@ -127,6 +127,25 @@ Task<void> Pager::page_in(Range range, std::size_t limit, Detail detail) {
   }
 }
 
+Task<Result<void>> Pager::recover_all(OtherCopy other) {
+  std::vector<std::pair<ItemPtr, Extent>> missing;
+  for (const auto& [key, entry] : entries_) {
+    if (entry.item->value.empty()) missing.emplace_back(entry.item, entry.extent);
+  }
+  for (const auto& place : missing) {
+    const ItemPtr& item = place.first;
+    Result<std::string> value = co_await threads_->run([&] { return read(*item, place.second); });
+    const bool readable = value.has_value();
+    if (!readable) value = co_await other(item);
+    Entry* entry = find(*item);
+    if (entry == nullptr || !item->value.empty()) continue;  // superseded or read meanwhile
+    if (!value) co_return annotate(value.error(), "no intact copy of " + item->key + " is left");
+    if (!readable) entry->extent = {};
+    restore(*entry, std::move(value));
+  }
+  co_return Result<void>();
+}
+
 Task<void> Pager::page_out(const History* history) {
   if (!options_.encryptor) co_return;
   if (retry_in_ > 0) --retry_in_;

@@ -32,6 +32,10 @@ class Pager {
   // See Store.
   Task<void> page_in(Range range, std::size_t limit, Detail detail);
   Task<void> page_out(const History* history);
+  // Brings back all values. Unlike page_in(), it asks `other` for those that it cannot read, and
+  // fails instead of aborting.
+  using OtherCopy = std::function<Task<Result<std::string>>(ItemPtr)>;
+  Task<Result<void>> recover_all(OtherCopy other);
 
  private:
   struct Extent {

@@ -26,8 +26,10 @@ Result<void> forget_datastore(const std::string& data_dir);
 // Fails if this file or directory, which the data directory has held, is missing or empty.
 Result<void> check_not_lost(const std::string& path);
 
-// Moves the files of the database, which must not be open, to DATA_DIR/damaged/N and returns that
-// directory. The first two databases are kept; later ones replace the third.
+// Creates DATA_DIR/damaged/N for a damaged database. The first two are kept; later ones get the
+// directory of the third.
+Result<std::string> make_damaged_directory(const std::string& data_dir);
+// Moves the files of the database, which must not be open, to that directory, and returns it.
 Result<std::string> archive_damaged_database(const std::string& data_dir);
 
 using RemoveLogs = void (*)(const std::string& kubelet_dir, const std::string& on_disk_of);

@@ -25,6 +25,11 @@ class Supervision {
   // Call before the components start. `client` outlives the tasks.
   void start(TaskGroup& group, client::Client& client, bool annotate_node);
 
+  // Records a Warning Event about this node, once start() was called.
+  void warn_about_node(std::string reason, std::string message) {
+    enqueue({{}, std::move(reason), std::move(message)});
+  }
+
   // Fails with the names of the components that are not running.
   Result<void> check() const;
   // For `skiff status`.

@@ -274,6 +274,17 @@ bool MeteredVfs::exists(const std::string& path) const {
   return code == SQLITE_OK && found != 0;
 }
 
+// The fields mxFrame and aFrameCksum of the index's header.
+WalEnd MeteredVfs::wal_end() {
+  WalEnd end;
+  void volatile* region = nullptr;
+  if (index_.map(0, 0, false, &region) != SQLITE_OK || region == nullptr) return end;
+  const auto* header = static_cast<const char*>(const_cast<void*>(region));
+  std::memcpy(&end.frames, header + 16, sizeof end.frames);
+  std::memcpy(end.checksum.data(), header + 24, sizeof end.checksum);
+  return end;
+}
+
 int MeteredVfs::open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int flags,
                      int* out_flags) {
   auto* self = static_cast<MeteredVfs*>(vfs->pAppData);

@@ -6,10 +6,12 @@
 
 #include <array>
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 
 #include "skiff/lib/base/metrics.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::store {
 
@@ -27,9 +29,16 @@ struct DiskState {
   std::atomic<int> fail_writes{SQLITE_OK};
   std::atomic<int> fail_syncs{SQLITE_OK};
   std::atomic<int> fail_locks{SQLITE_OK};
+  std::function<Result<void>()> between_repair_steps;  // may be empty; an error ends the repair
   metrics::Counter* bytes_counter = nullptr;
   metrics::Counter* sync_counter = nullptr;
   std::string base_vfs;  // the VFS that does the work; "": SQLite's default
+};
+
+// The committed part of a write-ahead log.
+struct WalEnd {
+  std::uint32_t frames = 0;
+  std::array<std::uint32_t, 2> checksum{};  // of the last frame
 };
 
 // What SQLite keeps in a -shm file for processes that share a database
@@ -71,6 +80,7 @@ class MeteredVfs {
   sqlite3_vfs* handle() noexcept { return &vfs_; }
   // Whether the file exists, according to the underlying VFS.
   bool exists(const std::string& path) const;
+  WalEnd wal_end();  // only on the thread that writes
 
  private:
   static sqlite3_vfs* underlying(sqlite3_vfs* vfs);

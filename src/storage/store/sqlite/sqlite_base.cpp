@@ -1,7 +1,10 @@
 #include "sqlite/sqlite_base.hpp"
 
+#include <fcntl.h>
+
 #include <cerrno>
 #include <cstring>
+#include <future>
 
 #include "record_codec.hpp"
 #include "skiff/storage/store/data_keys.hpp"
@@ -13,6 +16,15 @@ namespace {
 constexpr std::size_t kMaxAuthors = 1024;
 
 }  // namespace
+
+void run_and_wait(BlockingPool& pool, std::function<void()> work) {
+  const auto task = std::make_shared<std::packaged_task<void()>>(std::move(work));
+  std::future<void> done = task->get_future();
+  pool.post([task] { (*task)(); });
+  done.get();
+}
+
+void drop_page_cache(int fd) { ::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED); }
 
 std::string directory_of(const std::string& path) {
   const std::size_t slash = path.rfind('/');
@@ -61,7 +73,20 @@ Result<void> Connection::sync_wal() {
 Error Connection::damaged(std::string_view reason) const {
   return make_error(
       Code::internal, kDamagedDatabase,
-      "the database " + path() + " is corrupt (" + std::string(reason) + "); restore a snapshot");
+      fmt::format("the database {} is corrupt ({}){}", path(), reason, kRestoreAdvice));
+}
+
+Error Connection::checksum_error(const RawRecord& raw) const {
+  const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
+  return damaged(fmt::format("record {} does not match its checksum{}", raw.revision, hint));
+}
+
+Result<void> Connection::compare_digests(const RowDigest& found, const RowDigest& expected) const {
+  if (found.rows != expected.rows) {
+    return damaged(fmt::format("it has {} records instead of {}", found.rows, expected.rows));
+  }
+  if (found.hash != expected.hash) return damaged("its records do not match their hash");
+  return {};
 }
 
 Error Connection::error(int code, std::string_view operation) const {
@@ -72,8 +97,9 @@ Error Connection::error(int code, std::string_view operation) const {
       (code & 0xff) == SQLITE_FULL ||
       ((code & 0xff) == SQLITE_IOERR && (system_errno == ENOSPC || system_errno == EDQUOT));
   if (full) {
-    return {Code::unavailable,
-            "failed to " + what + ": the disk is full; writes resume when space is available"};
+    return make_error(
+        Code::unavailable, kDiskFull,
+        "failed to " + what + ": the disk is full; writes resume when space is available");
   }
   if (code == SQLITE_IOERR_LOCK || code == SQLITE_IOERR_RDLOCK || code == SQLITE_NOLFS) {
     return invalid("failed to lock " + path() + ": its filesystem does not support locking (" +
@@ -136,10 +162,7 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   record.erase = (raw.flags & kErase) != 0;
   record.is_volatile = (raw.flags & kVolatile) != 0;
   record.time = WallTime{std::chrono::microseconds(raw.time)};
-  if (!decoded || checksum_of(raw) != raw.checksum) {
-    const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
-    return damaged(fmt::format("record {} does not match its checksum{}", item->modified, hint));
-  }
+  if (!decoded || checksum_of(raw) != raw.checksum) return checksum_error(raw);
   record.author = author_of(raw.author);
   if ((raw.flags & kEncrypted) != 0) {
     if (options_->encryptor == nullptr) {

@@ -9,8 +9,11 @@
 #include <unordered_map>
 
 #include "history_block.hpp"
+#include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/storage/store/format.hpp"
 #include "skiff/storage/store/log.hpp"
 #include "sqlite/metered_vfs.hpp"
+#include "sqlite/row_digest.hpp"
 #include "sqlite/sqlite_statement.hpp"
 
 namespace skiff::store {
@@ -18,6 +21,9 @@ namespace skiff::store {
 constexpr std::int64_t kApplicationId = 0x736B6966;  // "skif"
 constexpr std::int64_t kFormat = 4;
 constexpr std::int64_t kPageSize = 4096;
+
+constexpr ErrorReason kDiskFull{"DiskFull"};
+constexpr std::string_view kRestoreAdvice = "; restore a snapshot";  // ends Connection::damaged()
 
 // Bits of a row's `flags`.
 constexpr unsigned kErase = 1;
@@ -64,6 +70,8 @@ class Connection {
 
   Error error(int code, std::string_view operation) const;
   Error damaged(std::string_view reason) const;
+  Error checksum_error(const RawRecord& raw) const;
+  Result<void> compare_digests(const RowDigest& found, const RowDigest& expected) const;
   // Verifies the checksum and decrypts the record.
   Result<Record> decode(const RawRecord& raw);
   // The record in the current row of `row`; columns begin at `first`. Valid until its next step or
@@ -74,12 +82,18 @@ class Connection {
   sqlite3* db_ = nullptr;
   std::shared_ptr<const SqliteOptions> options_;
   std::shared_ptr<MeteredVfs> vfs_;
+  // Of the main file; optional. It is closed after `db_`, because that releases the process's lock.
+  UniqueFd descriptor_;
 
  private:
   Author author_of(std::string_view name);
   std::unordered_map<std::string, Author> authors_;  // few: shared by the records that name them
 };
 
+// Runs `work` on `pool`. Blocks the calling thread, which is not the event loop's.
+void run_and_wait(BlockingPool& pool, std::function<void()> work);
+// Makes the next reads of the file come from the disk.
+void drop_page_cache(int fd);
 std::string directory_of(const std::string& path);
 std::string durable_revision_path(const std::string& path);  // see DurableRevisionFile
 

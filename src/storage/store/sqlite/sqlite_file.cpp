@@ -31,6 +31,7 @@ Result<void> SqliteFile::load_keys() {
 }
 
 Result<void> SqliteFile::transaction(const std::function<int()>& body) {
+  SKIFF_CHECK(check_writable());
   vfs_->disk().buffer_until_sync = synchronous_;
   const DigestState before = digest_;
   const EncryptorPtr encryptor_before = encryptor_;
@@ -183,6 +184,7 @@ int SqliteFile::write_all(const std::vector<Row>& rows, const std::vector<ItemPt
 }
 
 Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) {
+  SKIFF_CHECK(check_writable());
   BufferChanges changes;
   std::vector<Row> rows;
   rows.reserve(records.size());
@@ -279,6 +281,7 @@ Result<void> SqliteFile::sync() {
 }
 
 Result<void> SqliteFile::close() {
+  SKIFF_CHECK(check_writable());
   if (metadata_.open) {
     set_synchronous(syncs_every_commit());
     SKIFF_CHECK(recover_from_failed_sync());

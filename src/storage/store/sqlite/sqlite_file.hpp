@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/repair.hpp"
 #include "sqlite/sqlite_base.hpp"
 #include "sqlite/sqlite_reader.hpp"
 #include "sqlite/write_meter.hpp"
@@ -39,6 +40,8 @@ class DurableRevisionFile {
   bool failed_ = false;
 };
 
+bool is_expendable(const RepairOptions& options, std::string_view key);
+
 class SqliteFile final : private Connection {
  public:
   static Result<std::unique_ptr<SqliteFile>> open(SqliteOptions options,
@@ -50,6 +53,8 @@ class SqliteFile final : private Connection {
   // A connection for another thread; destroyed before this is closed.
   Result<std::unique_ptr<SqliteReader>> reader();
 
+  // Reads the age of the oldest block, without which an idle history does not expire.
+  Result<void> open_history();
   // Reads the record of the data keys. Call it before other records are read or appended.
   Result<void> load_keys();
 
@@ -95,6 +100,27 @@ class SqliteFile final : private Connection {
 
   std::int64_t size_in_bytes();
 
+  // --- Repair. Call open_descriptor() first.
+
+  Result<void> open_descriptor();
+  // Checks the header and the write-ahead log on the disk, and that the path names this file.
+  Result<void> verify_files();
+  // Replay follows the links and flags of rows that it skips, and the digest lacks the newest rows.
+  Result<void> verify_uncovered_rows();
+  struct Salvaged {
+    std::vector<Record> state;
+    std::vector<std::string> dropped;  // keys
+  };
+  // Returns the current versions, unless one is lost that is not expendable.
+  Result<Salvaged> salvage(const RepairOptions& repair);
+  // Puts a new database with `state` at this one's path, and returns the directory that keeps the
+  // old files. No other connection may be reading. Afterwards, and after some failures, this object
+  // refuses writes; the call can be repeated.
+  Result<std::string> rewrite(const RepairOptions& repair, Revision revision,
+                              std::vector<Record> state);
+  Result<void> remove_staged();  // what an interrupted rewrite() has left
+  void refuse_writes() noexcept { refuses_writes_ = true; }
+
  private:
   // A volatile record that is not on disk.
   struct BufferedRecord {
@@ -133,8 +159,15 @@ class SqliteFile final : private Connection {
   Result<void> create();
   Result<void> run_script(const std::string& sql, std::string_view operation);
   Result<void> prepare();
-  Result<void> load_metadata();
+  Result<Revision> load_metadata();
   Result<void> check_durable_revision(Revision newest);
+
+  using RowVisitor = std::function<Result<void>(const RawRecord&, const RowLinks&)>;
+  Result<void> scan_rows(Revision after, const RowVisitor& visit);
+  Result<RowDigest> verify_rows(Revision after);
+  Result<void> write_staged(Revision revision, std::vector<Record> state);
+  Result<bool> empty_wal();
+  Result<void> check_writable() const;
 
   Result<void> load_digest();
   void add_to_digest(const RowLinks& row, std::size_t bytes);
@@ -186,8 +219,9 @@ class SqliteFile final : private Connection {
   Revision compaction_target_ = 0;
   Revision pinned_revision_ = 0;  // 0: none
   bool synchronous_ = true;       // a commit waits for the disk
-  bool compacting_ = false;       // a round of steps is under way
-  bool trimming_ = false;         // history is over its bound and not yet well below
+  bool refuses_writes_ = false;
+  bool compacting_ = false;  // a round of steps is under way
+  bool trimming_ = false;    // history is over its bound and not yet well below
   std::optional<WallTime>
       oldest_block_time_;  // when the last version in the oldest block was superseded
   std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key

@@ -7,6 +7,7 @@
 #include <span>
 #include <thread>
 
+#include "mvcc_store.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 #include "sqlite/sqlite_file.hpp"
@@ -29,10 +30,13 @@ constexpr std::size_t kRecordsPerLookup = 500;
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
-class SqliteLog final : public Log {
+class SqliteLog final : public RepairableLog {
  public:
-  SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk)
+  SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk,
+            std::optional<RepairOptions> repair)
       : env_(env),
+        options_(options),
+        repair_options_(std::move(repair)),
         fork_marker_(options.path + kForkMarkerSuffix),
         volatile_interval_(options.volatile_interval),
         keys_per_scan_(options.keys_per_scan),
@@ -44,7 +48,7 @@ class SqliteLog final : public Log {
     reader_thread_.join();
   }
 
-  Result<void> open(SqliteOptions options) {
+  Result<void> open() {
     metrics::Registry* registry = env_.metrics;
     if (registry != nullptr) {
       disk_->bytes_counter = &registry->counter("skiff_store_bytes_written_total",
@@ -59,31 +63,27 @@ class SqliteLog final : public Log {
           .set(now.count());
       meter_ = std::make_unique<WriteMeter>(*registry);
     }
-    SKIFF_TRY(file_, SqliteFile::open(std::move(options), disk_, meter_.get()));
-    SKIFF_TRY(reader_, file_->reader());
-    compacted_ = file_->compacted();
-    // Reads check `compacted_` when they end, to detect that their results are incomplete.
-    file_->before_compaction([this](Revision revision) { compacted_ = revision; });
-    update_size_metric();
-    return {};
+    SKIFF_TRY(auto file, SqliteFile::open(options_, disk_, meter_.get()));
+    SKIFF_CHECK(use_file(std::move(file)));
+    Result<void> history = file_->open_history();
+    if (!repair_options_) return history;
+    if (!history) note_damage(history.error());
+    return file_->remove_staged();
   }
 
   Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
     SKIFF_CO_CHECK(co_await writer_thread_.run([this] { return file_->load_keys(); }));
-    // The next batch is read and verified while the store loads this one.
-    using Batch = Result<std::vector<Record>>;
-    Channel<Batch> batches(env_.executor, 2);
-    TaskGroup reading(env_.executor);
-    reading.spawn("store replay", read_ahead(&batches));
-    std::optional<Error> failure;
-    while (auto records = co_await batches.pop()) {
-      if (!*records) failure = records->error();
-      if (failure) continue;
-      for (Record& record : **records) each(std::move(record));
-    }
-    co_await reading.join();
-    if (failure) co_return *failure;
+    const Result<void> read = co_await read_all(&each);
+    if (!read && (!repair_options_ || read.error().reason != kDamagedDatabase))
+      co_return read.error();
     Recovered recovered = file_->recovered();
+    if (!read || damaged_) {
+      // The new revision makes every client list again, and so notice what was dropped.
+      recovered.compacted = recovered.resumable = ++recovered.revision;
+      auto job = [&] { return salvage(read, recovered.revision); };
+      SKIFF_CO_TRY(auto state, co_await writer_thread_.run(job));
+      for (Record& record : state) each(std::move(record));  // includes those read so far
+    }
     if (::access(fork_marker_.c_str(), F_OK) != 0) co_return recovered;
     const Record fork = make_fork_record(recovered.revision, env_.clock->wall());
     const Records appended = std::make_shared<const std::vector<Record>>(1, fork);
@@ -97,12 +97,14 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<void>> append(Records records) override {
+    while (repairing_) co_await repair_ended_.wait();
     const TimePoint now = env_.clock->now();
     const bool flush = now - last_flush_ >= volatile_interval_;
     if (flush) last_flush_ = now;
     auto job = [this, records = std::move(records), flush, wall = env_.clock->wall()] {
       now_ = wall;
       auto outcome = file_->append(*records, flush);
+      note_if_damage(outcome);
       // Maintenance is queued after this job, so that it does not delay the append.
       if (outcome) run_maintenance();
       return outcome;
@@ -200,7 +202,113 @@ class SqliteLog final : public Log {
     });
   }
 
+  std::optional<Repair> repair_at_start() const override { return repair_at_start_; }
+  bool is_damaged() const override { return damaged_; }
+
+  Task<Result<Repair>> repair(Store* store) override {
+    auto* memory = dynamic_cast<MvccStore*>(store);
+    SKIFF_ENSURE(memory != nullptr && repair_options_, "this log cannot be repaired");
+    SKIFF_CO_CHECK(co_await memory->recover_values(std::bind_front(&SqliteLog::value_of, this)));
+    repairing_ = true;
+    const ScopeExit resume_appends([this] {
+      repairing_ = false;
+      repair_ended_.notify_all();
+    });
+    co_await writer_thread_.run([] {});  // the append in flight ends
+    co_await yield();                    // and is published, which rewrite() verifies
+    SKIFF_CO_TRY(const Page page, store->range(Range()));
+    co_return co_await writer_thread_.run([&] {
+      std::vector<Record> state(page.items.size());
+      for (std::size_t i = 0; i < state.size(); ++i) {
+        state[i].item = page.items[i];
+        state[i].is_volatile = is_expendable(*repair_options_, page.items[i]->key);
+      }
+      return rewrite(page.revision, std::move(state));
+    });
+  }
+
  private:
+  Result<void> use_file(std::unique_ptr<SqliteFile> file) {
+    if (repair_options_) SKIFF_CHECK(file->open_descriptor());
+    SKIFF_TRY(reader_, file->reader());
+    file_ = std::move(file);
+    compacted_ = file_->compacted();
+    // Reads check `compacted_` when they end, to detect that their results are incomplete.
+    file_->before_compaction([this](Revision revision) { compacted_ = revision; });
+    update_size_metric();
+    return {};
+  }
+
+  Task<Result<void>> read_all(const std::function<void(Record)>* each) {
+    if (repair_options_) {
+      SKIFF_CO_CHECK(
+          co_await writer_thread_.run([this] { return file_->verify_uncovered_rows(); }));
+    }
+    // The next batch is read and verified while the store loads this one.
+    using Batch = Result<std::vector<Record>>;
+    Channel<Batch> batches(env_.executor, 2);
+    TaskGroup reading(env_.executor);
+    reading.spawn("store replay", read_ahead(&batches));
+    Result<void> outcome;
+    while (auto records = co_await batches.pop()) {
+      if (!*records) outcome = records->error();
+      if (!outcome) continue;
+      for (Record& record : **records) (*each)(std::move(record));
+    }
+    co_await reading.join();
+    co_return outcome;
+  }
+
+  void note_damage(const Error& error) {
+    if (damaged_.exchange(true)) return;
+    repair_.damage = error.message.substr(0, error.message.rfind(kRestoreAdvice));
+  }
+  void note_if_damage(const ResultBase& outcome) {
+    if (!outcome && outcome.error().reason == kDamagedDatabase) note_damage(outcome.error());
+  }
+
+  Result<std::vector<Record>> salvage(const Result<void>& read, Revision revision) {
+    note_if_damage(read);
+    SKIFF_TRY(SqliteFile::Salvaged salvaged, file_->salvage(*repair_options_));
+    repair_.dropped = std::move(salvaged.dropped);
+    for (const std::string& key : repair_.dropped)
+      log::error("store", "dropping a damaged record", {{"key", key}});
+    file_->refuse_writes();
+    file_->set_compaction_target(revision);
+    compacted_ = revision;
+    if (Result<Repair> done = rewrite(revision, salvaged.state)) {
+      repair_at_start_ = std::move(*done);
+    } else {  // a full disk must not prevent the start
+      log::error("store", "starting without writes", {{"error", done.error()}});
+    }
+    return std::move(salvaged.state);
+  }
+
+  Result<Repair> rewrite(Revision revision, std::vector<Record> state) {
+    log::error("store", "replacing the damaged database", {{"damage", repair_.damage}});
+    Result<void> outcome;
+    const auto replace_file = [&]() -> Result<void> {
+      SKIFF_TRY(repair_.kept_in, file_->rewrite(*repair_options_, revision, std::move(state)));
+      SKIFF_TRY(auto file, SqliteFile::open(options_, disk_, meter_.get()));
+      SKIFF_CHECK(file->load_keys());
+      return use_file(std::move(file));
+    };
+    run_and_wait(reader_thread_, [&] { outcome = replace_file(); });  // both threads are ours
+    if (!outcome) return annotate(outcome.error(), repair_.damage);
+    damaged_ = error_logged_ = false;
+    return std::exchange(repair_, {});
+  }
+
+  // Reads the row of a current version. Nothing else has to be intact for that.
+  Task<Result<std::string>> value_of(ItemPtr item) {
+    std::vector<Record> successor(1);
+    successor[0].item = item;
+    successor[0].previous = item->modified;
+    SKIFF_CO_TRY(const auto found, co_await superseded_by(std::move(successor)));
+    if (found.empty()) co_return Error{Code::not_found, "the database lacks it"};
+    co_return found[0].item->value;
+  }
+
   Task<void> read_ahead(Channel<Result<std::vector<Record>>>* out) {
     for (bool more = true; more;) {
       auto records = co_await reader_thread_.run([this] { return reader_->read(); });
@@ -312,6 +420,7 @@ class SqliteLog final : public Log {
     // on it.
     std::this_thread::yield();
     auto remaining = file_->compact_step(now_);
+    note_if_damage(remaining);
     compacted_ = file_->compacted();
     checkpoint_when_due();
     return remaining;
@@ -396,12 +505,18 @@ class SqliteLog final : public Log {
       "failed to checkpoint the write-ahead log; retrying";
 
   Env env_;
+  const SqliteOptions options_;
+  const std::optional<RepairOptions> repair_options_;  // empty: somebody else repairs the database
   std::string fork_marker_;
   Duration volatile_interval_;
   std::size_t keys_per_scan_;
   std::shared_ptr<DiskState> disk_;
   TimePoint last_flush_;                      // event loop only
   std::multiset<Revision> reader_revisions_;  // event loop only: revisions being read
+  bool repairing_ = false;                    // event loop only
+  Signal repair_ended_{env_.executor};        // event loop only
+  std::optional<Repair> repair_at_start_;     // constant after replay()
+  Repair repair_;                             // the one that is due
   std::unique_ptr<WriteMeter> meter_;
   std::unique_ptr<SqliteFile> file_;
   std::unique_ptr<SqliteReader> reader_;  // reader thread only
@@ -413,6 +528,7 @@ class SqliteLog final : public Log {
   bool error_logged_ = false;
   int passes_ = 0;
   std::atomic<Revision> compacted_{0};             // any thread
+  std::atomic<bool> damaged_{false};               // any thread
   std::atomic<bool> stopping_{false};              // any thread
   std::atomic<bool> reader_checkpointing_{false};  // any thread: running or queued
   BlockingPool reader_thread_{1};
@@ -422,20 +538,28 @@ class SqliteLog final : public Log {
 }  // namespace
 
 Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
-                                                std::shared_ptr<DiskState> disk) {
+                                                std::shared_ptr<DiskState> disk,
+                                                std::optional<RepairOptions> repair) {
   if (const auto network = network_filesystem_of(options.path); !network.empty()) {
     log::warn("store",
               "the database is on a network filesystem: locking may be unreliable, and a lost "
               "connection stops writes; use a local disk",
               {{"path", options.path}, {"filesystem", network}});
   }
-  auto log = std::make_unique<SqliteLog>(env, options, std::move(disk));
-  SKIFF_CHECK(log->open(std::move(options)));
+  auto log =
+      std::make_unique<SqliteLog>(env, std::move(options), std::move(disk), std::move(repair));
+  SKIFF_CHECK(log->open());
   return std::unique_ptr<Log>(std::move(log));
 }
 
 Result<std::unique_ptr<Log>> open_sqlite_log(Env env, SqliteOptions options) {
   return open_sqlite_log_on(env, std::move(options), std::make_shared<DiskState>());
+}
+
+Result<std::unique_ptr<Log>> open_repairable_log(Env env, SqliteOptions options,
+                                                 RepairOptions repair) {
+  return open_sqlite_log_on(env, std::move(options), std::make_shared<DiskState>(),
+                            std::move(repair));
 }
 
 }  // namespace skiff::store

@@ -70,7 +70,8 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
   auto file = std::unique_ptr<SqliteFile>(new SqliteFile(std::move(shared), std::move(vfs), meter));
   SKIFF_CHECK(file->connect());
   SKIFF_CHECK(file->prepare());
-  SKIFF_CHECK(file->load_metadata());
+  SKIFF_TRY(const Revision newest, file->load_metadata());
+  SKIFF_CHECK(file->check_durable_revision(newest));
   SKIFF_CHECK(file->load_digest());
   return file;
 }
@@ -207,13 +208,16 @@ Result<void> SqliteFile::prepare() {
       {&free_pages_, "PRAGMA freelist_count"},
   };
   for (const auto& [statement, sql] : statements) {
+    const int code = statement->prepare(db_, sql);
+    if (code == SQLITE_NOMEM) return error(code, "read");
     // A known format with missing tables means that the file was modified externally.
-    if (statement->prepare(db_, sql) != SQLITE_OK) return damaged(sqlite3_errmsg(db_));
+    if (code != SQLITE_OK) return damaged(sqlite3_errmsg(db_));
   }
   return {};
 }
 
-Result<void> SqliteFile::load_metadata() {
+// Returns the newest revision that the file knows to have been written.
+Result<Revision> SqliteFile::load_metadata() {
   int code = SQLITE_OK;
   Statement metadata;
   code = metadata.prepare(
@@ -231,12 +235,17 @@ Result<void> SqliteFile::load_metadata() {
   Revision newest = query_int("SELECT max(revision) FROM records", code);
   if (code != SQLITE_OK) return error(code, "read");
   newest = std::max({newest, metadata_.compacted, metadata_.archived_revision});
-  SKIFF_CHECK(check_durable_revision(newest));
   last_revision_ = std::max(newest, metadata_.reserved_revision);
   recovered_ = {last_revision_, metadata_.compacted, metadata_.clean ? 0 : last_revision_};
   const std::string tail =
       fmt::format("SELECT count(*) FROM records WHERE revision>{}", metadata_.archived_revision);
   tail_rows_ = static_cast<std::size_t>(query_int(tail.c_str(), code));
+  if (code != SQLITE_OK) return error(code, "read");
+  return newest;
+}
+
+Result<void> SqliteFile::open_history() {
+  int code = SQLITE_OK;
   const std::int64_t oldest = query_int("SELECT until FROM history ORDER BY ended LIMIT 1", code);
   if (code != SQLITE_OK) return error(code, "read");
   if (oldest != 0) oldest_block_time_ = WallTime{std::chrono::microseconds(oldest)};

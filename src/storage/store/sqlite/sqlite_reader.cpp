@@ -78,10 +78,7 @@ Result<std::vector<Record>> SqliteReader::read() {
   if (code != SQLITE_ROW && code != SQLITE_DONE) return error(code, "read");
   if (!records.empty()) return records;
   superseded_ = {};
-  if (found_.rows != expected_.rows) {
-    return damaged(fmt::format("it has {} records instead of {}", found_.rows, expected_.rows));
-  }
-  if (found_.hash != expected_.hash) return damaged("its records do not match their hash");
+  SKIFF_CHECK(compare_digests(found_, expected_));
   return records;
 }
 

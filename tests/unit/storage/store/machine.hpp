@@ -40,7 +40,8 @@ class Machine {
 
   Result<void> start() {
     disk = std::make_shared<DiskState>();
-    SKIFF_TRY(auto opened, open_sqlite_log_on(loop.env(), options, disk));
+    disk->between_repair_steps = between_repair_steps;
+    SKIFF_TRY(auto opened, open_sqlite_log_on(loop.env(), options, disk, repair));
     log = opened.get();
     SKIFF_TRY(store, loop.run(Store::open(loop.env(), std::move(opened), store_options)));
     return {};
@@ -65,6 +66,8 @@ class Machine {
   Loop loop;
   SqliteOptions options;
   StoreOptions store_options;
+  std::optional<RepairOptions> repair;
+  std::function<Result<void>()> between_repair_steps;
   std::shared_ptr<DiskState> disk;
   Log* log = nullptr;  // the store's
   std::unique_ptr<Store> store;

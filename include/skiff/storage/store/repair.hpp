@@ -1,0 +1,46 @@
+// The SQLite log of a single server, which no other server can repair. It replaces a damaged
+// database with a new one that has the current versions and no history. See "Repair" in
+// docs/internals/store.md.
+#pragma once
+
+#include <optional>
+
+#include "skiff/storage/store/log.hpp"
+
+namespace skiff::store {
+
+class Store;
+
+struct RepairOptions {
+  // The keys whose records may be lost, if they were written as volatile.
+  std::vector<Range> expendable;
+  // Returns a directory for the damaged files, on the database's file system. Those of an earlier
+  // repair in it are replaced. Called on another thread.
+  std::function<Result<std::string>()> make_directory;
+};
+
+struct Repair {
+  std::string damage;                // the error that showed it
+  std::vector<std::string> dropped;  // as the damaged records spell their keys
+  std::string kept_in;               // the directory with the damaged files
+};
+
+// replay() repairs the database if nothing but expendable records and history is damaged. If it
+// cannot write the new one, appends fail until repair() has succeeded.
+//
+// Call the methods below after replay() and before close(), one at a time.
+class RepairableLog : public Log {
+ public:
+  virtual std::optional<Repair> repair_at_start() const = 0;
+  // Whether damage was found that is not repaired yet.
+  virtual bool is_damaged() const = 0;
+  // Writes the state of `store`, which owns this log, to a new database. Appends wait meanwhile.
+  // Neither a failure nor a power cut loses an acknowledged write that the old files still had.
+  virtual Task<Result<Repair>> repair(Store* store) = 0;
+};
+
+// Like open_sqlite_log(). The result is a RepairableLog.
+Result<std::unique_ptr<Log>> open_repairable_log(Env env, SqliteOptions options,
+                                                 RepairOptions repair);
+
+}  // namespace skiff::store

@@ -1,0 +1,393 @@
+// Damages the database of a single server. What is served afterwards must be what was written,
+// except for the losses that are reported.
+#include <fcntl.h>
+#include <sys/resource.h>
+
+#include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
+#include <csignal>
+#include <map>
+
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/random.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
+#include "unit/storage/store/machine.hpp"
+
+namespace skiff::store::testing::sqlite_repair_test {
+namespace {
+
+namespace fs = std::filesystem;
+using State = std::map<std::string, std::pair<std::string, Revision>>;
+
+Task<bool> to_end(Task<void> task) {
+  co_await std::move(task);
+  co_return true;
+}
+
+void overwrite(const std::string& path, std::size_t at, std::string_view bytes) {
+  std::fstream file(path, std::ios::binary | std::ios::in | std::ios::out);
+  file.seekp(static_cast<std::streamoff>(at));
+  REQUIRE(file.write(bytes.data(), static_cast<std::streamsize>(bytes.size())));
+}
+
+// Flips a bit in the byte at `offset` of each occurrence of `text`.
+void flip(const std::string& path, const std::string& text, std::size_t offset = 0) {
+  const std::string bytes = file_contents(path);
+  REQUIRE(has(bytes, text));
+  for (auto at = bytes.find(text); at != bytes.npos; at = bytes.find(text, at + 1))
+    overwrite(path, at + offset, std::string(1, static_cast<char>(bytes[at + offset] ^ 1)));
+}
+
+struct Box : Machine {
+  explicit Box(const Directory& directory)
+      : Machine(directory.file()), kept(directory.file("kept")) {
+    log::set_level(log::Level::off);
+    options.encryptor = std::make_shared<ToyEncryptor>('k');
+    repair = {{Range::prefix("/events/")}, [this]() -> Result<std::string> {
+                fs::create_directory(kept);
+                return kept;
+              }};
+  }
+  ~Box() { log::set_level(log::Level::info); }
+
+  RepairableLog& database() const { return dynamic_cast<RepairableLog&>(*log); }
+  void must_start() { REQUIRE(message_of(start()) == ""); }
+  void restart() {
+    stop();
+    must_start();
+  }
+  void write(Op op) {
+    op.is_volatile = op.key.starts_with("/events/");
+    REQUIRE(commit(std::move(op)).has_value());
+  }
+  State state() const {
+    State out;
+    const Page page = store->range({}).value();
+    for (const ItemPtr& item : page.items) out[item->key] = {item->value, item->modified};
+    return out;
+  }
+  Result<Repair> repair_now() { return loop.run(database().repair(store.get())); }
+
+  // Creates, updates and deletes keys of each kind, in commits of twenty.
+  void churn(Random& random, int commits) {
+    constexpr const char* kKinds[] = {"/maps/", "/secrets/", "/events/"};
+    for (; commits > 0; --commits) {
+      std::vector<Op> batch;
+      for (int i = 0; i < 20; ++i) {
+        const std::string key = kKinds[random.below(3)] + std::to_string(random.below(25));
+        const std::string value(random.below(20) == 0 ? 6000 : random.below(200), 'v');
+        batch.push_back(random.below(5) == 0 ? erase(key) : put(key, value + key));
+        batch.back().is_volatile = key.starts_with("/events/");
+      }
+      for (const auto& result : loop.run(store->commit(std::move(batch))))
+        REQUIRE((result || result.error().code == Code::not_found));
+    }
+  }
+  // Leaves history, superseded rows and current versions in the main file.
+  void fill(Random& random) {
+    must_start();
+    churn(random, 50);
+    REQUIRE(loop.run(log->compact(0)).has_value());
+    churn(random, 3);
+    restart();
+  }
+  void write_samples() {
+    must_start();
+    write(put("/maps/a", "superseded value"));
+    write(put("/maps/a", "current value"));
+    write(put("/maps/gone", "v"));
+    write(erase("/maps/gone"));
+    write(put("/secrets/a", "secret"));
+    write(put("/events/a", "first event"));
+    write(put("/events/b", "second event"));
+    restart();
+  }
+
+  std::string kept;
+};
+
+void damage_at_random(Random& random, const std::string& path) {
+  const std::string bytes = file_contents(path);
+  // Most of a page is values or unused, so half of the faults go to its header.
+  std::size_t at = random.below(bytes.size());
+  if (random.below(2) == 0) at = std::min(at / 4096 * 4096 + random.below(24), bytes.size() - 1);
+  const std::uint64_t kind = random.below(10);
+  UNSCOPED_INFO("fault " << kind << " at " << at << " of " << path);
+  if (kind < 7) {
+    overwrite(path, at, std::string(1, static_cast<char>(bytes[at] ^ 1 << random.below(8))));
+  } else if (kind == 7) {
+    overwrite(path, at / 4096 * 4096, std::string(4096, '\0'));
+  } else if (kind == 8) {  // a write that went to the wrong place
+    overwrite(path, at / 512 * 512, bytes.substr(random.below(bytes.size()) / 512 * 512, 512));
+  } else {
+    fs::resize_file(path, at);
+  }
+}
+
+// Returns whether the server starts.
+bool damage_while_stopped(std::uint64_t seed) {
+  CAPTURE(seed);
+  SeededRandom random(seed);
+  Directory directory;
+  Box box(directory);
+  box.fill(random);
+  const bool crashed = random.below(2) == 0;
+  if (crashed) box.write(put("/maps/last", "v"));
+  const State expected = box.state();
+  crashed ? box.crash() : box.stop();
+  damage_at_random(random, directory.file(crashed && random.below(4) == 0 ? "db-wal" : "db"));
+  if (!box.start()) return false;
+  const State found = box.state();
+  const std::optional<Repair> repair = box.database().repair_at_start();
+  CHECK(std::ranges::includes(expected, found));
+  CHECK(expected.size() - found.size() == (repair ? repair->dropped.size() : 0));
+  for (const auto& entry : expected)
+    CHECK((found.contains(entry.first) || entry.first.starts_with("/events/")));
+  return true;
+}
+
+void damage_with_seeds(std::uint64_t first, std::uint64_t count) {
+  std::uint64_t started = 0;
+  for (std::uint64_t seed = first; seed < first + count; ++seed) {
+    started += damage_while_stopped(seed) ? 1 : 0;
+  }
+  CAPTURE(started);
+  CHECK((started > 0 && started < count));
+}
+
+// Files cannot grow beyond one page while it exists.
+auto fill_disk() {
+  rlimit limit{};
+  ::getrlimit(RLIMIT_FSIZE, &limit);
+  const rlimit small{4096, limit.rlim_max};
+  const auto handler = std::signal(SIGXFSZ, SIG_IGN);
+  ::setrlimit(RLIMIT_FSIZE, &small);
+  return ScopeExit([limit, handler] {
+    ::setrlimit(RLIMIT_FSIZE, &limit);
+    std::signal(SIGXFSZ, handler);
+  });
+}
+
+// Damages the root page of the table `history`, which follows that of `records`.
+void zero_history_root(const std::string& path) {
+  overwrite(path, 3 * 4096, std::string(4096, '\0'));
+}
+
+}  // namespace
+
+TEST_CASE("repair: a start drops a damaged Event, reports it and keeps the file") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  State expected = box.state();
+  const Revision before = box.store->revision();
+  box.stop();
+  flip(directory.file(), "first event");
+  flip(directory.file(), "superseded value");
+  box.must_start();
+  expected.erase("/events/a");
+  CHECK(box.state() == expected);
+  CHECK(box.database().repair_at_start().value().dropped == std::vector<std::string>{"/events/a"});
+  CHECK(has(file_contents(box.kept + "/db"), "girst event"));
+  CHECK(!has(file_contents(directory.file()), "/secrets/asecret"));  // still encrypted
+  CHECK(box.store->watch({.after = before}).error().code == Code::expired);
+  box.restart();
+  CHECK(box.state() == expected);
+  CHECK(!box.database().repair_at_start());
+}
+
+TEST_CASE("repair: a start refuses any other loss, and changes nothing") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  REQUIRE(box.commit(put("/dvents/a", "not volatile")).has_value());
+  box.stop();
+  SECTION("an object") { flip(directory.file(), "current value"); }
+  SECTION("a key that becomes an Event's") { flip(directory.file(), "/dvents/a", 1); }
+  SECTION("the key of an Event") { flip(directory.file(), "/events/a", 1); }
+  flip(directory.file(), "second event");
+  const std::string damaged = file_contents(directory.file());
+  CHECK(has(message_of(box.start()), "is corrupt"));
+  CHECK(file_contents(directory.file()) == damaged);
+  CHECK(!fs::exists(box.kept));
+}
+
+TEST_CASE("repair: a row that the digest does not cover cannot turn into a deletion") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  box.write(put("/maps/new", "v"));
+  box.crash();
+  sqlite3* db = nullptr;
+  REQUIRE(sqlite3_open(directory.file().c_str(), &db) == SQLITE_OK);
+  sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+  CHECK(sqlite3_exec(db, "UPDATE records SET flags=flags|1 WHERE key='/maps/new'", nullptr, nullptr,
+                     nullptr) == SQLITE_OK);
+  sqlite3_close(db);
+  CHECK(has(message_of(box.start()), "does not match its checksum"));
+}
+
+TEST_CASE("repair: damaged history is dropped, and compaction continues") {
+  SeededRandom random(1);
+  Directory directory;
+  Box box(directory);
+  box.fill(random);
+  const Revision before = box.store->revision();
+  State expected = box.state();
+  SECTION("at a start") {
+    box.stop();
+    zero_history_root(directory.file());
+    box.must_start();
+    CHECK(box.database().repair_at_start().value().dropped.empty());
+  }
+  SECTION("when compaction finds it") {
+    box.stop();
+    const std::string bytes = file_contents(directory.file());
+    REQUIRE(bytes[3 * 4096] == 5);  // an interior page, with the number of its last child
+    const auto last = static_cast<unsigned char>(bytes[3 * 4096 + 11]);
+    overwrite(directory.file(), (last - 1U) * 4096, std::string(4096, '\0'));
+    box.must_start();
+    box.churn(random, 50);
+    CHECK(!box.loop.run(box.log->compact(0)));
+    REQUIRE(box.database().is_damaged());
+    expected = box.state();
+    REQUIRE(box.repair_now().has_value());
+  }
+  CHECK(box.state() == expected);
+  CHECK(box.loop.run(box.store->get_at("/maps/1", before - 1)).error().code == Code::expired);
+  box.churn(random, 50);
+  CHECK(box.loop.run(box.log->compact(0)).has_value());
+  CHECK(!box.database().is_damaged());
+}
+
+TEST_CASE("repair: a crash or a failure after any step loses no write") {
+  const int failing_step = GENERATE(1, 2, 3, 4, 5);
+  const bool crash = GENERATE(false, true);
+  CAPTURE(failing_step, crash);
+  Directory directory;
+  Box box(directory);
+  int steps = 0;
+  Directory copy;  // as a crash would leave the files
+  box.between_repair_steps = [&]() -> Result<void> {
+    if (++steps != failing_step) return {};
+    fs::copy(directory.file(""), copy.file(""));
+    return unavailable("injected");
+  };
+  box.write_samples();
+  box.write(put("/maps/only-in-the-wal", "v"));
+  box.write(erase("/maps/a"));
+  REQUIRE(!box.repair_now());
+  if (crash) {
+    const State expected = box.state();
+    box.crash();
+    box.options.path = copy.file();
+    box.must_start();
+    CHECK(box.state() == expected);
+    CHECK(!fs::exists(box.options.path + ".new"));
+    return;
+  }
+  CHECK(box.commit(put("/maps/after-the-failure", "v")).has_value() == (failing_step < 4));
+  if (failing_step >= 4) REQUIRE(box.repair_now().has_value());
+  box.write(put("/maps/last", "v"));
+  const State expected = box.state();
+  box.crash();
+  box.must_start();
+  CHECK(box.state() == expected);
+}
+
+TEST_CASE("repair: on a full disk, a server starts without writes, and is repaired later") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  State expected = box.state();
+  expected.erase("/events/a");
+  box.stop();
+  flip(directory.file(), "first event");
+  Result<void> started;
+  {
+    const auto full = fill_disk();
+    started = box.start();
+  }
+  REQUIRE(message_of(started) == "");
+  CHECK(box.state() == expected);
+  CHECK(box.database().is_damaged());
+  CHECK(!box.commit(put("/maps/b", "v")));
+  CHECK(!fs::exists(directory.file("db.new")));
+  CHECK(box.repair_now().value().dropped.size() == 1);
+  box.write(put("/maps/b", "v"));
+  box.restart();
+  CHECK(box.state().size() == expected.size() + 1);
+}
+
+TEST_CASE("repair: paged-out values come from whichever copy is intact") {
+  const bool in_page_file = GENERATE(false, true);
+  const bool in_database = GENERATE(false, true);
+  CAPTURE(in_page_file, in_database);
+  const std::string large = "large value" + std::string(600'000, 'x');
+  Directory directory;
+  Directory pages;
+  Box box(directory);
+  box.store_options.paging = {pages.file(""), std::make_shared<ToyEncryptor>(' '), 0};
+  box.must_start();
+  box.write(put("/maps/large", large));
+  box.restart();
+  for (int i = 0; i < 2; ++i) box.loop.run(to_end(box.store->page_out()));
+  REQUIRE(box.loop.metrics.gauge("skiff_store_paged_out_bytes", "").value() > 0);
+  if (in_database) flip(directory.file(), "large value");
+  for (const auto& fd : fs::directory_iterator("/proc/self/fd")) {
+    std::error_code closed;
+    if (in_page_file && fs::read_symlink(fd, closed).parent_path() == fs::canonical(pages.file("")))
+      overwrite(fd.path(), 0, "?");
+  }
+  const Result<Repair> repaired = box.repair_now();
+  REQUIRE(repaired.has_value() == !(in_page_file && in_database));
+  if (!repaired) return;
+  box.restart();
+  CHECK(box.store->get("/maps/large").value()->value == large);
+}
+
+namespace {
+
+Task<void> write_until(Store* store, std::string name, const bool* done, int* failures) {
+  for (int i = 0; !*done; ++i) {
+    Op op = put(fmt::format("/maps/{}{}", name, i % 300), std::string(500, 'v'));
+    if (!co_await store->commit_one(std::move(op))) ++*failures;
+  }
+}
+
+// Runs `step` ten times while three clients write, and then crashes.
+void repeat_under_load(Box& box, const std::function<Task<bool>()>& step) {
+  bool done = false;
+  int failures = 0;
+  const auto repeat = [&]() -> Task<void> {
+    for (int i = 0; i < 10; ++i) failures += co_await step() ? 0 : 1;
+    done = true;
+  };
+  for (const char* name : {"a", "b", "c"})
+    box.loop.spawn(write_until(box.store.get(), name, &done, &failures));
+  box.loop.run(to_end(repeat()));
+  CHECK(failures == 0);
+  const State expected = box.state();
+  box.crash();
+  box.must_start();
+  CHECK(box.state() == expected);
+}
+
+}  // namespace
+
+TEST_CASE("repair: concurrent writes wait, and none is lost") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  repeat_under_load(box, [&]() -> Task<bool> {
+    co_return (co_await box.database().repair(box.store.get())).has_value();
+  });
+}
+
+TEST_CASE("repair: random damage serves no wrong data, and no loss is silent") {
+  damage_with_seeds(1, 25);
+}
+
+TEST_CASE("repair: random damage, with many seeds", "[.seeds]") { damage_with_seeds(100, 500); }
+
+}  // namespace skiff::store::testing::sqlite_repair_test
