@@ -11,6 +11,9 @@ namespace skiff::server {
 namespace {
 
 constexpr Duration kScrubberTick = 10s;
+constexpr Duration kCheckInterval = 1h;
+constexpr Duration kCheckRetryDelay = 5min;
+constexpr Duration kLastCheckTimeout = 3s;
 constexpr Duration kMaxRepairDelay = 1h;
 constexpr Duration kReportLifetime = 7 * 24h;
 constexpr std::size_t kMaxReports = 5;
@@ -41,6 +44,7 @@ std::vector<ScrubbedFile> scrubbed_files(Datastore& datastore) {
   if (store::RepairableLog* database = datastore.database) {
     table.push_back({
         .name = kDatabaseName,
+        .check = [database](store::CheckScope scope) { return database->check(scope); },
         .is_damaged = [database] { return database->is_damaged(); },
         .repair = [&datastore] { return repair_database(&datastore); },
     });
@@ -109,6 +113,24 @@ Task<void> Scrubber::save_reports() {
   if (!saved) log::warn("scrubber", "failed to record a repair", {{"error", saved.error()}});
 }
 
+Task<void> Scrubber::check(Entry* entry) {
+  const Result<void> checked = co_await entry->file.check(store::CheckScope::all);
+  entry->next_check = env_.clock->now() + (checked ? kCheckInterval : kCheckRetryDelay);
+  if (!checked) {
+    if (co_await stop_requested()) co_return;
+    log::warn("scrubber", "failed to check a file", {{"error", checked.error()}});
+    entry->failure =
+        fmt::format("failed to check {}: {}", entry->file.name, checked.error().message);
+    co_return;
+  }
+  entry->failure.clear();
+  if (!entry->file.is_damaged()) entry->repair_delay = Duration::zero();
+  env_.metrics
+      ->counter("skiff_data_checks_total", "Completed checks of files in the data directory.",
+                {"file"}, {entry->file.name})
+      .add();
+}
+
 Task<void> Scrubber::repair(Entry* entry) {
   const Result<std::string> done = co_await entry->file.repair();
   // A disk that is full, or damages each new copy, is not written to all the time.
@@ -127,6 +149,7 @@ Task<void> Scrubber::run() {
     if (entries_.empty()) co_return;
     co_await env_.clock->sleep_for(kScrubberTick);
     for (Entry& entry : entries_) {
+      if (!entry.file.is_damaged() && env_.clock->now() >= entry.next_check) co_await check(&entry);
       if (entry.file.is_damaged() && env_.clock->now() >= entry.next_repair)
         co_await repair(&entry);
     }
@@ -135,6 +158,12 @@ Task<void> Scrubber::run() {
 
 Task<void> Scrubber::finish() {
   for (Entry& entry : entries_) {
+    if (!entry.file.is_damaged()) {
+      const Result<void> checked =
+          co_await with_timeout(*env_.clock, kLastCheckTimeout, entry.file.name,
+                                entry.file.check(store::CheckScope::current));
+      if (!checked) log::warn("scrubber", "failed to check a file", {{"error", checked.error()}});
+    }
     if (entry.file.is_damaged()) co_await repair(&entry);
   }
   co_await save_reports();

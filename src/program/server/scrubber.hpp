@@ -7,10 +7,12 @@
 
 namespace skiff::server {
 
-// A row of the table of what is repaired.
+// A row of the table of what is checked.
 struct ScrubbedFile {
   std::string name;  // in the data directory
-  // Whether ordinary use has found damage. Cheap.
+  // Writes nothing. It fails only if it cannot tell; is_damaged() has the result.
+  std::function<Task<Result<void>>(store::CheckScope)> check;
+  // Also true if ordinary use has found damage. Cheap.
   std::function<bool()> is_damaged;
   // Returns, for the user, what was damaged, where the good copy came from, and what is lost.
   std::function<Task<Result<std::string>>()> repair;
@@ -38,13 +40,14 @@ class Scrubber {
 
   // Runs until it is cancelled.
   Task<void> run();
-  // Repairs known damage before the copies in memory are gone. Call after run().
+  // Checks what the next start needs, before the copies in memory are gone. Call after run().
   Task<void> finish();
   void append_warnings(cmdutil::StatusWarnings& warnings) const;
 
  private:
   struct Entry {
     ScrubbedFile file;
+    TimePoint next_check{};
     TimePoint next_repair{};
     Duration repair_delay{};
     std::string failure{};  // of the last attempt
@@ -55,6 +58,7 @@ class Scrubber {
   void announce_reports();
   Task<void> save_reports();
   metrics::Counter& repair_counter(const std::string& file) const;
+  Task<void> check(Entry* entry);
   Task<void> repair(Entry* entry);
 
   Env env_;

@@ -60,3 +60,19 @@ def test_a_start_drops_damaged_events_and_leases(server):
 def test_a_start_refuses_a_damaged_object(server):
     damage(server, b"MAP-TEXT")
     assert "state.db is corrupt" in server.refused()
+
+
+def test_the_scrubber_repairs_a_running_server(server):
+    damage(server.start(), b"MAP-TEXT")
+    check_reported(server, "from memory")
+    server.api.create(manifest("Secret", "later", stringData={"a": "b"}))
+    server.kill()
+    check_intact(server.start())
+    assert server.api.get("event", "e") and server.api.get("secret", "later")
+
+
+def test_a_stop_repairs_what_the_scrubber_has_not_seen(server):
+    damage(server.start(), b"MAP-TEXT")
+    server.restart()
+    check_intact(server)
+    check_reported(server, "from memory")

@@ -25,6 +25,9 @@ struct Repair {
   std::string kept_in;               // the directory with the damaged files
 };
 
+// `current`: what a start reads. `all`: the history too, slowly.
+enum class CheckScope : std::uint8_t { current, all };
+
 // replay() repairs the database if nothing but expendable records and history is damaged. If it
 // cannot write the new one, appends fail until repair() has succeeded.
 //
@@ -34,6 +37,9 @@ class RepairableLog : public Log {
   virtual std::optional<Repair> repair_at_start() const = 0;
   // Whether damage was found that is not repaired yet.
   virtual bool is_damaged() const = 0;
+  // Reads the files from the disk while appends continue, and writes nothing. Finding damage sets
+  // is_damaged(); an error means that the check could not be made. May be cancelled.
+  virtual Task<Result<void>> check(CheckScope scope) = 0;
   // Writes the state of `store`, which owns this log, to a new database. Appends wait meanwhile.
   // Neither a failure nor a power cut loses an acknowledged write that the old files still had.
   virtual Task<Result<Repair>> repair(Store* store) = 0;

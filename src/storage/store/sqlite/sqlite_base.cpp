@@ -90,6 +90,7 @@ Result<void> Connection::compare_digests(const RowDigest& found, const RowDigest
 }
 
 Error Connection::error(int code, std::string_view operation) const {
+  last_error_ = code;
   const std::string what = std::string(operation) + " " + path();
   const int system_errno = db_ != nullptr ? sqlite3_system_errno(db_) : 0;
   const std::string cause = system_errno != 0 ? std::strerror(system_errno) : sqlite3_errstr(code);

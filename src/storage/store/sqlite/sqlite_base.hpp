@@ -84,6 +84,7 @@ class Connection {
   std::shared_ptr<MeteredVfs> vfs_;
   // Of the main file; optional. It is closed after `db_`, because that releases the process's lock.
   UniqueFd descriptor_;
+  mutable int last_error_ = SQLITE_OK;  // as passed to error()
 
  private:
   Author author_of(std::string_view name);

@@ -122,6 +122,8 @@ class SqliteFile final : private Connection {
   void refuse_writes() noexcept { refuses_writes_ = true; }
 
  private:
+  friend class SqliteCheck;
+
   // A volatile record that is not on disk.
   struct BufferedRecord {
     Record record;

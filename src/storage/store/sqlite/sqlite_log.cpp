@@ -10,6 +10,7 @@
 #include "mvcc_store.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/storage/store/history_fork.hpp"
+#include "sqlite/sqlite_check.hpp"
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
 
@@ -27,6 +28,12 @@ constexpr std::uint64_t kMaxUnsyncedBytes = 256U << 10U;
 // and lets one truncation finish before the next.
 constexpr Duration kVacuumPause = 500us;
 constexpr std::size_t kRecordsPerLookup = 500;
+
+Task<void> stop_when_cancelled(Executor executor, std::stop_source stop) {
+  const ScopeExit request([&] { stop.request_stop(); });
+  Signal never(std::move(executor));
+  co_await never.wait();
+}
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
@@ -204,6 +211,26 @@ class SqliteLog final : public RepairableLog {
 
   std::optional<Repair> repair_at_start() const override { return repair_at_start_; }
   bool is_damaged() const override { return damaged_; }
+
+  Task<Result<void>> check(CheckScope scope) override {
+    const Result<void> files = co_await writer_thread_.run([this] {
+      Result<void> verified = file_->verify_files();
+      note_if_damage(verified);
+      return verified;
+    });
+    if (!files) co_return damaged_ ? Result<void>() : files;
+    std::stop_source stop;
+    const auto work = [&] {
+      SqliteCheck check(*file_, writer_thread_, stop.get_token());
+      Result<void> checked = check.run(scope);
+      if (checked || !check.failed_for_damage()) return checked;
+      run_and_wait(writer_thread_, [&] { note_damage(checked.error()); });
+      return Result<void>();
+    };
+    BlockingPool thread(1);
+    const auto done = co_await race_for(thread.run(work), stop_when_cancelled(env_.executor, stop));
+    co_return done.value_or(Error{Code::canceled, "the check was cancelled"});
+  }
 
   Task<Result<Repair>> repair(Store* store) override {
     auto* memory = dynamic_cast<MvccStore*>(store);

@@ -67,6 +67,10 @@ struct Box : Machine {
     return out;
   }
   Result<Repair> repair_now() { return loop.run(database().repair(store.get())); }
+  bool check_finds_damage() {
+    REQUIRE(message_of(loop.run(database().check(CheckScope::all))) == "");
+    return database().is_damaged();
+  }
 
   // Creates, updates and deletes keys of each kind, in commits of twenty.
   void churn(Random& random, int commits) {
@@ -146,13 +150,35 @@ bool damage_while_stopped(std::uint64_t seed) {
   return true;
 }
 
+// Returns whether the check found the damage.
+bool damage_while_running(std::uint64_t seed) {
+  CAPTURE(seed);
+  SeededRandom random(seed);
+  Directory directory;
+  Box box(directory);
+  box.fill(random);
+  box.churn(random, 2);
+  REQUIRE(box.loop.run(box.log->sync()).has_value());
+  damage_at_random(random, directory.file(random.below(4) == 0 ? "db-wal" : "db"));
+  const bool found = box.check_finds_damage();
+  if (found) REQUIRE(box.repair_now().has_value());
+  box.write(put("/maps/last", "v"));
+  const State expected = box.state();
+  random.below(2) == 0 ? box.crash() : box.stop();
+  box.must_start();
+  CHECK(box.state() == expected);
+  return found;
+}
+
 void damage_with_seeds(std::uint64_t first, std::uint64_t count) {
   std::uint64_t started = 0;
+  std::uint64_t repaired = 0;
   for (std::uint64_t seed = first; seed < first + count; ++seed) {
     started += damage_while_stopped(seed) ? 1 : 0;
+    repaired += damage_while_running(seed) ? 1 : 0;
   }
-  CAPTURE(started);
-  CHECK((started > 0 && started < count));
+  CAPTURE(started, repaired);
+  CHECK((started > 0 && started < count && repaired > 0));
 }
 
 // Files cannot grow beyond one page while it exists.
@@ -382,6 +408,52 @@ TEST_CASE("repair: concurrent writes wait, and none is lost") {
   repeat_under_load(box, [&]() -> Task<bool> {
     co_return (co_await box.database().repair(box.store.get())).has_value();
   });
+}
+
+TEST_CASE("repair: a check of a healthy database finds nothing and writes nothing") {
+  SeededRandom random(1);
+  Directory directory;
+  Box box(directory);
+  box.options.durability = GENERATE(Durability::full, Durability::relaxed);
+  box.fill(random);
+  box.write(put("/maps/a", "v"));
+  const std::uint64_t written = box.disk->bytes_written;
+  CHECK(!box.check_finds_damage());
+  CHECK(box.disk->bytes_written == written);
+  repeat_under_load(box, [&]() -> Task<bool> {
+    co_return co_await box.database().check(CheckScope::all) && !box.database().is_damaged();
+  });
+}
+
+TEST_CASE("repair: a check finds each kind of damage, and memory replaces it") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  box.write(put("/maps/b", "old frame"));
+  box.write(put("/maps/c", "v"));
+  const std::string path = directory.file();
+  SECTION("a record") {
+    box.restart();
+    flip(path, "current value");
+  }
+  SECTION("the history") {
+    SeededRandom random(1);
+    box.churn(random, 50);
+    REQUIRE(box.loop.run(box.log->compact(0)).has_value());
+    box.restart();
+    flip(path, "superseded value");
+  }
+  SECTION("the header") { flip(path, "SQLite format"); }
+  SECTION("a frame that a later one replaces") { overwrite(path + "-wal", 40, "?"); }
+  SECTION("a removed file") { fs::remove(path); }
+  SECTION("a removed write-ahead log") { fs::remove(path + "-wal"); }
+  REQUIRE(box.check_finds_damage());
+  const State expected = box.state();
+  REQUIRE(box.repair_now().has_value());
+  CHECK(!box.check_finds_damage());
+  box.crash();
+  box.must_start();
+  CHECK(box.state() == expected);
 }
 
 TEST_CASE("repair: random damage serves no wrong data, and no loss is silent") {
