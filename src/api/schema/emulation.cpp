@@ -9,6 +9,7 @@
 #include "schema/schema_tables.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/gate_metrics.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::api {
@@ -140,6 +141,18 @@ bool feature_enabled(std::string_view name) {
   const Selection* chosen = selected.load(std::memory_order_acquire);
   return chosen ? is_enabled_in(chosen->emulation, name)
                 : default_value(known_gate(name), kDefaultRelease);
+}
+
+void publish_gate_metrics(metrics::Registry& registry) {
+  registry.on_render([&registry] {
+    for (const FeatureGate& gate : kFeatureGates) {
+      if (gate.defaults[index_of(release())] == '.') continue;
+      registry
+          .gauge("kubernetes_feature_enabled", "1 if the feature gate is enabled, otherwise 0.",
+                 {"name"}, {std::string(gate.name)})
+          .set(feature_enabled(gate.name) ? 1 : 0);
+    }
+  });
 }
 
 bool is_disabled(const Field& field) {

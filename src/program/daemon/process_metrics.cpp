@@ -5,6 +5,7 @@
 
 #include <sstream>
 
+#include "skiff/api/gate_metrics.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/version.hpp"
@@ -61,6 +62,7 @@ void publish_process_metrics(metrics::Registry& registry) {
       .gauge("kubernetes_build_info", "Constant 1, labeled with the Kubernetes version.",
              {"git_version"}, {version})
       .set(1);
+  api::publish_gate_metrics(registry);
   registry
       .gauge("process_start_time_seconds", "Process start time in seconds since the Unix epoch.")
       .set(start_seconds());

@@ -9,7 +9,7 @@ import re
 import pytest
 
 import upstream
-from common import ROOT, run, wait_for
+from common import ROOT, metric_value, run, wait_for
 from extensions import DEFINITIONS, crd, crd_version, establish
 from manifests import manifest
 from nodes import API_ONLY, Server
@@ -324,6 +324,9 @@ def test_gates_can_be_switched(start, minor):
     found = {feature.gate: has(api, feature) for feature in FEATURES if feature.gate in names}
     found.update({gate: BEHAVIORS[gate][0](api) for gate in names if gate in BEHAVIORS})
     assert names and found == dict.fromkeys(names, enabled), "a gate was not switched, or has no test"
+    metrics = api.text("/metrics")
+    assert {name: metric_value(metrics, "kubernetes_feature_enabled", f'"{name}"') for name in names} == found
+    assert metric_value(metrics, "kubernetes_feature_enabled", '"SidecarContainers"') == (1 if minor < 37 else None)
 
 
 @pytest.mark.parametrize(
