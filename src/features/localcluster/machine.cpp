@@ -67,6 +67,10 @@ constexpr const char* kSystemPaths[] = {"/usr",
 constexpr const char* kCopiedFiles[] = {"/etc/passwd",      "/etc/group",     "/etc/os-release",
                                         "/etc/ld.so.cache", "/etc/localtime", "/etc/services",
                                         "/etc/protocols",   "/etc/netconfig"};
+// Those that skiff needs, and those that scripts and hostPath volumes expect on any Linux machine.
+constexpr const char* kNodeDirectories[] = {"/etc",     "/home",    "/media",  "/mnt", "/opt",
+                                            "/proc",    "/root",    "/run",    "/srv", "/tmp",
+                                            "/var/lib", "/var/log", "/var/tmp"};
 
 // Where the host's root is while the node's mounts are made, if the node may not keep it.
 constexpr const char* kTemporaryHostRoot = "/.host";
@@ -204,7 +208,7 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
   if (r >= 0) r = system.pivot_root(root.c_str(), (root + host_root).c_str());
   if (r >= 0) r = system.change_directory("/");
   if (r < 0) return errno_error(-r, "failed to change the root to " + root);
-  for (const char* path : {"/etc", "/proc", "/run", "/tmp", "/var/lib", "/var/log", "/var/tmp"}) {
+  for (const char* path : kNodeDirectories) {
     fs::create_directories(path, ec);
     if (ec) return errno_error(ec.value(), "failed to create " + root + path);
   }

@@ -352,6 +352,10 @@ def test_a_node_has_a_shell(user, up):
     assert user.skiff("node shell node-2 -- false", ok=False).returncode == 1
 
 
+def test_a_node_has_the_usual_directories(user, up):
+    assert on_node(user, "node-3", "mkdir /home/data /media/data /mnt/data /opt/data /root/data /srv/data") == ""
+
+
 def test_one_node_stops_and_starts(user, api, shared_volume, services_port):
     assert "control plane" in user.refused("node stop node-1")
     assert "has no node" in user.refused("node start node-4")
