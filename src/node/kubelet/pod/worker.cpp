@@ -209,8 +209,25 @@ Task<TimePoint> PodWorker::sync() {
   }
   update_probes();
   Actions actions = plan(*pod_, observe());
+  if (actions.finished && stays_reachable()) {
+    co_await containers_.save();
+    co_return *reachable_until_;
+  }
   if (actions.finished || !lifecycle.active()) co_return co_await sync_terminating();
   co_return co_await act(std::move(actions));
+}
+
+// Upstream's kubelet polls for exits, so a pod keeps its DNS name and answers pings for a second or
+// two after its last container. The pods of a Job that wait for each other's names rely on that:
+// without it, the first one to see all others can be gone before they try again.
+bool PodWorker::stays_reachable() {
+  constexpr Duration kDelay = 2s;
+  if (pod_->spec().subdomain().empty() || !pod_.lifecycle().active() || !sandbox_.ready())
+    return false;
+  const TimePoint now = ctx_.env.clock->now();
+  if (!reachable_until_) reachable_until_ = now + kDelay;
+  // The delay must not make a pod that has finished in time exceed its deadline.
+  return now < *reachable_until_ && *reachable_until_ + kDelay < active_deadline();
 }
 
 TimePoint PodWorker::active_deadline() const {

@@ -79,6 +79,8 @@ class PodWorker {
   Task<void> restart_all();
   void update_probes();
   TimePoint active_deadline() const;
+  // Whether the end of a pod whose containers have finished has to wait for reachable_until_.
+  bool stays_reachable();
   // Whether the status must be written before the containers `names` are started.
   bool must_report_before(const std::vector<std::string>& names) const;
   Task<void> report_slow_start();  // never returns
@@ -126,6 +128,7 @@ class PodWorker {
   int sandbox_failures_ = 0;  // consecutive
   TimePoint sandbox_not_before_ = TimePoint::min();
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
+  std::optional<TimePoint> reachable_until_;
   // Not a State: a pod that another client made terminal in the API is cleaned up in any state.
   bool cleaned_up_ = false;
   bool finished_ = false;

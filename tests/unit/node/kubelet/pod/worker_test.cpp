@@ -25,6 +25,35 @@ TEST_CASE("a pod starts and reports its status") {
   CHECK(node.events_of("Started") > 0);
 }
 
+TEST_CASE("a pod with a DNS name stays reachable for peers that retry every second") {
+  const std::string spec = "restartPolicy: Never, containers: [{name: a, " + kDemo + "}]}";
+  const auto finish = [](Node& node) {
+    node.start();
+    node.exit("a", 0);
+  };
+  SECTION("with a subdomain") {
+    Node node("{subdomain: peers, " + spec);
+    finish(node);
+    node.loop.run(1500ms);
+    node.worker->request_sync();
+    node.loop.run(10ms);
+    CHECK(node.container()["ready"].as_bool());
+    CHECK(std::ranges::any_of(node.runtime.sandboxes, [](const auto& entry) {
+      return entry.second.state == runtime::SandboxState::ready;
+    }));
+    node.loop.run(600ms);
+    CHECK(node.status()["phase"].as_string() == "Succeeded");
+    CHECK(std::ranges::count(node.runtime.history, "run a") == 1);
+  }
+  SECTION("not without one, or if its deadline is near") {
+    for (const char* start : {"{", "{subdomain: peers, activeDeadlineSeconds: 2, "}) {
+      Node node(start + spec);
+      finish(node);
+      CHECK(node.status()["phase"].as_string() == "Succeeded");
+    }
+  }
+}
+
 TEST_CASE("init containers run first, and again in a new sandbox") {
   Node node("{containers: [{name: a, " + kDemo + "}], initContainers: [{name: i, " + kDemo +
             "}, {name: j, " + kDemo + "}]}");
