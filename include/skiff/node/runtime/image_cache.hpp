@@ -55,7 +55,8 @@ class ImageCache {
     std::uint64_t bytes = 0;  // that it has downloaded
   };
   Result<Claim> try_claim(const std::string& digest) const;
-  void report_progress(const std::string& digest, std::uint64_t bytes) const;
+  // Without `bytes`, as while the layer is unpacked, the count stays.
+  void report_progress(const std::string& digest, std::optional<std::uint64_t> bytes = {}) const;
 
   // `used` has the IDs of the layers that any store lists.
   Usage usage(const std::set<std::string>& used) const;

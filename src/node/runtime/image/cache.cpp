@@ -124,11 +124,13 @@ Result<ImageCache::Claim> ImageCache::try_claim(const std::string& digest) const
                count ? parse_integer<std::uint64_t>(trim(*count)).value_or(0) : 0};
 }
 
-void ImageCache::report_progress(const std::string& digest, std::uint64_t bytes) const {
+void ImageCache::report_progress(const std::string& digest,
+                                 std::optional<std::uint64_t> bytes) const {
   const std::string path = root_ + "/claims/" + digest;
+  if (!bytes) return touch_file(path);
   const UniqueFd fd(::open(path.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC));
   // With a fixed width it needs no truncation, during which a reader would find nothing.
-  if (!fd || !files::write_all(fd.get(), fmt::format("{:20}", bytes), path)) touch_file(path);
+  if (!fd || !files::write_all(fd.get(), fmt::format("{:20}", *bytes), path)) touch_file(path);
 }
 
 ImageCache::Usage ImageCache::usage(const std::set<std::string>& used) const {
