@@ -685,16 +685,27 @@ def little_memory(load, mib):
 
 
 @pytest.mark.full
-def test_a_node_with_many_references_may_read_many_secrets(load):
+def test_the_requests_of_a_node_cost_no_more_if_it_has_many_references(load):
+    def ticks():
+        pid = load.server.process.pid
+        return sum(map(int, text_of(f"/proc/{pid}/task/{pid}/stat").rpartition(")")[2].split()[11:13]))
+
+    def cost_of_ingress(name):
+        """The CPU time of the event loop until the node has asked for all of its Secrets."""
+        load.inflater.settle(2)
+        before = ticks()
+        tls = [{"secretName": f"{name}-{i:03}", "hosts": [f"{name}-{i}.test"]} for i in range(400)]
+        load.create("ingresses", name, spec={"rules": [{"host": "a.test"}], "tls": tls})
+        load.wait_for_log(f"{NAMESPACE}/{name}-399")
+        return ticks() - before
+
+    without_references = cost_of_ingress("before")
     for n in range(4):
         sources = [{"secretRef": {"name": f"s{n}-{i}"}} for i in range(30_000)]
         container = {"name": "c", "image": "absent", "imagePullPolicy": "Never", "envFrom": sources}
         load.create("pods", f"sources-{n}", spec={"containers": [container]})
         load.wait_for_text("pods", f"sources-{n}", "ErrImageNeverPull")
-    for n in range(2):
-        tls = [{"secretName": f"t{n}-{i:03}", "hosts": [f"h{n}-{i}.test"]} for i in range(1000)]
-        load.create("ingresses", f"tls-{n}", spec={"rules": [{"host": "a.test"}], "tls": tls})
-    load.wait_for_log(f"{NAMESPACE}/t1-999")
+    assert cost_of_ingress("after") < 4 * without_references + 50
 
 
 @pytest.mark.full
