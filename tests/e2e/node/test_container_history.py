@@ -98,10 +98,11 @@ def test_finished_pod_keeps_only_its_status_and_logs(server, api, tmp_path):
     wait_equal(lambda: {kind for kind, n in traces_of_pods(server).items() if n} - {"mounts"}, set())
     check_is_kept()
     assert len(files()) == 4
-    api.delete("pod", "held")
+    api.delete("pod", "held", wait=False)
     wait_equal(lambda: len(files()), 2)
     server.kill()
     server.start()
+    wait_log(api, "twice", "2\n", container="twice")
     check_is_kept()
     api.expect(200, "DELETE", api.path("pod", "twice") + "?gracePeriodSeconds=0")
     wait_equal(files, [])

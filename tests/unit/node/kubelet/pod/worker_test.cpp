@@ -121,7 +121,7 @@ TEST_CASE("a pod whose containers are not restarted ends, and is not run again")
   CHECK(node.status()["phase"].as_string() == "Failed");
   CHECK(node.container()["state"]["terminated"]["exitCode"].as_int() == 3);
   CHECK(node.runtime.history == std::vector<std::string>{"run a"});
-  CHECK(node.runtime.sandboxes.begin()->second.state == runtime::SandboxState::not_ready);
+  CHECK(node.runtime.sandboxes.empty());
 }
 
 TEST_CASE("a terminal pod is not restarted by a new kubelet") {
