@@ -79,3 +79,14 @@ def test_an_invalidated_token_is_refused_until_the_label_is_removed(api):
     assert is_recent(last_used(api, "suspended"))
     api.patch("secret", "suspended", {"metadata": {"labels": {INVALID_SINCE: None}}})
     holder.expect(201, "POST", WHOAMI, {})
+
+
+def test_replacing_the_token_revokes_it(api):
+    old = new_token(api, "replaced")
+    requested = api.token("replaced", boundObjectRef={"kind": "Secret", "name": "replaced"})
+    api.as_user(old).expect(201, "POST", WHOAMI, {})
+    api.patch("secret", "replaced", {"data": {"token": None}})
+    new = base64.b64decode(api.wait("secret", "replaced", lambda one: one["data"]["token"])["data"]["token"]).decode()
+    api.as_user(old).expect(401, "POST", WHOAMI, {})
+    for token in new, requested:
+        api.as_user(token).expect(201, "POST", WHOAMI, {})

@@ -20,28 +20,24 @@ constexpr std::string_view kBootstrappers = "system:bootstrappers";
 
 Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
 
-// Returns the Secret that a token names, if it holds that token.
-registry::ObjectPtr secret_holding(registry::Registry& registry,
-                                   const ServiceAccountTokens::Verified& v,
-                                   std::string_view token) {
-  const auto item = registry.get({api::find_resource("", "v1", "secrets"), v.ns, v.bound_name, ""});
-  if (!item) return nullptr;
-  const registry::ObjectPtr object = registry::object_of(*item);
-  const auto held = base64_decode(api::corev1::Secret(object->root()).data()["token"]);
-  return held && pki::constant_time_equal(*held, token) ? object : nullptr;
-}
-
-// Deleting the Secret or replacing its token revokes a token of upstream's controller. skiff's
-// controller fills such Secrets with bound tokens, which are tracked and invalidated alike.
+// Deleting a token Secret or replacing its token revokes that. Upstream's controller fills such
+// Secrets with legacy tokens, and skiff's with long-lived bound ones.
 Result<void> check_token_secret(registry::Registry& registry,
                                 const ServiceAccountTokens::Verified& v, std::string_view token,
                                 LegacyTokenUse& legacy) {
-  registry::ObjectPtr secret = secret_holding(registry, v, token);
+  const auto item = registry.get({api::find_resource("", "v1", "secrets"), v.ns, v.bound_name, ""});
+  if (!item) return unauthorized();
+  registry::ObjectPtr secret = registry::object_of(*item);
+  const api::corev1::Secret view(secret->root());
   if (v.bound_kind == kLegacySecret) {
-    if (!secret || secret->deleting()) return unauthorized();
-  } else if (!secret ||
-             api::corev1::Secret(secret->root()).type() != "kubernetes.io/service-account-token") {
+    if (view.deleting()) return unauthorized();
+  } else if (view.type() != "kubernetes.io/service-account-token") {
     return {};
+  }
+  const auto held = base64_decode(view.data()["token"]);
+  if (!held || !pki::constant_time_equal(*held, token)) {
+    if (v.bound_kind == "Secret") return {};  // from the TokenRequest API
+    return unauthorized();
   }
   const auto account =
       registry.get({api::find_resource("", "v1", "serviceaccounts"), v.ns, v.name, ""});
@@ -157,10 +153,11 @@ Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Veri
   if (v.bound_kind == "Pod" && uid_of("pods", v.ns, v.bound_name) != v.bound_uid) {
     return unauthorized();
   }
-  if (v.bound_kind == "Secret" && uid_of("secrets", v.ns, v.bound_name) != v.bound_uid) {
+  const bool bound_to_secret = v.bound_kind == "Secret" || v.bound_kind == kLongLivedSecret;
+  if (bound_to_secret && uid_of("secrets", v.ns, v.bound_name) != v.bound_uid) {
     return unauthorized();
   }
-  if (v.bound_kind == "Secret" || v.bound_kind == kLegacySecret) {
+  if (bound_to_secret || v.bound_kind == kLegacySecret) {
     return check_token_secret(registry_, v, token, legacy);
   }
   if (v.bound_kind == "Node" && uid_of("nodes", "", v.bound_name) != v.bound_uid) {

@@ -78,5 +78,7 @@ class Authenticator {
 inline constexpr std::string_view kLegacyIssuer = "kubernetes/serviceaccount";
 // ServiceAccountTokens::Verified::bound_kind of such a token. It names its Secret without a UID.
 inline constexpr std::string_view kLegacySecret = "LegacySecret";
+// That of a token which is bound to a Secret, and lasts as long as those of the token controller.
+inline constexpr std::string_view kLongLivedSecret = "LongLivedSecret";
 
 }  // namespace skiff::apiserver

@@ -187,6 +187,9 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   SKIFF_CHECK(set_user(claims, out));
   if (const auto& bound = claims.pod ? claims.pod : claims.secret ? claims.secret : claims.node) {
     out.bound_kind = claims.pod ? "Pod" : claims.secret ? "Secret" : "Node";
+    constexpr std::int64_t kControllersLifetime = std::int64_t{100} * 365 * 24 * 3600;
+    if (out.bound_kind == "Secret" && claims.expires - kControllersLifetime >= claims.issued)
+      out.bound_kind = kLongLivedSecret;
     out.bound_name = bound->name;
     out.bound_uid = bound->uid;
   }
