@@ -59,10 +59,14 @@ Result<void> SqliteCheck::verify_block(const Statement& block) {
 
 // Each block is read in a transaction of its own, so that checkpoints can complete.
 Result<void> SqliteCheck::verify_history() {
+  // Compaction can add blocks faster than this reads them.
+  int code = SQLITE_OK;
+  const std::int64_t last = file_.query_int("SELECT max(ended) FROM history", code);
+  if (code != SQLITE_OK) return file_.error(code, "read");
   Statement block;
-  int code = block.prepare(file_.db_,
-                           "SELECT ended, bytes, checksum, directory, rows FROM history"
-                           " WHERE ended>?1 ORDER BY ended LIMIT 1");
+  code = block.prepare(file_.db_,
+                       "SELECT ended, bytes, checksum, directory, rows FROM history"
+                       " WHERE ended>?1 ORDER BY ended LIMIT 1");
   if (code != SQLITE_OK) return file_.error(code, "read");
   std::int64_t position = 0;
   std::size_t bytes = 0;
@@ -73,6 +77,7 @@ Result<void> SqliteCheck::verify_history() {
     position = block.integer(0);
     bytes += static_cast<std::size_t>(block.integer(1));
     block.reset();
+    if (position >= last) return {};
     for (; bytes >= kCheckBytesPerPause && !stop_.stop_requested(); bytes -= kCheckBytesPerPause) {
       std::this_thread::sleep_for(kCheckPause);
       if (++pauses % kPausesPerCacheDrop == 0) drop_page_cache(writer_.descriptor_.get());

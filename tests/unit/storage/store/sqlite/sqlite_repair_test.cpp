@@ -349,7 +349,7 @@ TEST_CASE("repair: paged-out values come from whichever copy is intact") {
   const bool in_page_file = GENERATE(false, true);
   const bool in_database = GENERATE(false, true);
   CAPTURE(in_page_file, in_database);
-  const std::string large = "large value" + std::string(600'000, 'x');
+  const std::string large = std::string(9000, 'x') + "large value" + std::string(600'000, 'x');
   Directory directory;
   Directory pages;
   Box box(directory);
@@ -414,6 +414,7 @@ TEST_CASE("repair: a check of a healthy database finds nothing and writes nothin
   SeededRandom random(1);
   Directory directory;
   Box box(directory);
+  box.options.history_bytes = 256U << 10U;  // a check's duration depends on it
   box.options.durability = GENERATE(Durability::full, Durability::relaxed);
   box.fill(random);
   box.write(put("/maps/a", "v"));
@@ -444,7 +445,10 @@ TEST_CASE("repair: a check finds each kind of damage, and memory replaces it") {
     flip(path, "superseded value");
   }
   SECTION("the header") { flip(path, "SQLite format"); }
-  SECTION("a frame that a later one replaces") { overwrite(path + "-wal", 40, "?"); }
+  SECTION("a frame that a later one replaces") {
+    const char salt = file_contents(path + "-wal").at(40);
+    overwrite(path + "-wal", 40, std::string(1, static_cast<char>(~salt)));
+  }
   SECTION("a removed file") { fs::remove(path); }
   SECTION("a removed write-ahead log") { fs::remove(path + "-wal"); }
   REQUIRE(box.check_finds_damage());
