@@ -195,7 +195,9 @@ def test_private_image_needs_credentials_and_is_kept_while_in_use(server, api):
     assert "ErrImageNeverPull" in server.run_script(PRIVATE)
     assert any("127.0.0.1:5000/private@sha256:" in container_status(pod)["imageID"] for pod in api.list("pod"))
     assert PRIVATE in server.skiff("image", "ls").stdout
+    start_pods(api, busybox_pod("user", "sleep 600", {"image": PRIVATE}, imagePullSecrets=[{"name": "login"}]))
     assert "in use" in server.skiff("image", "rm", PRIVATE, ok=False).stderr
+    api.delete("pod", "user")
 
 
 def test_image_commands_use_containerd(server, containerd, tmp_path):
