@@ -227,9 +227,9 @@ def test_pod_cidr_is_not_chosen_by_the_node(api, as_node):
     for spec in claims:
         as_node(403, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}, "spec": spec})
     as_node(201, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}})
-    for spec in claims:  # 422 if the server has already allocated a range, which is immutable
-        as_node((403, 422), "PATCH", "/api/v1/nodes/one", {"spec": spec})
+    # A patch before the allocation would race with it; nodes.txt of unit.apiserver covers that.
     assert api.wait("node", "one", lambda node: node["spec"]["podCIDR"])["spec"]["podCIDR"] != "10.42.200.0/24"
+    as_node(422, "PATCH", "/api/v1/nodes/one", {"spec": claims[0] | claims[1]})
     as_node(200, "PATCH", "/api/v1/nodes/one", {"metadata": {"labels": {"a": "b"}}})
     api.delete("node", "one")
 

@@ -17,7 +17,7 @@ from common import run, wait_for
 from images import Registry, busybox_rootfs, digest, directory, entry, layer, layer_of
 from local_clusters import LocalUser
 from manifests import busybox_pod
-from networks import override_file
+from networks import override_file, traffic
 from pods import pull_secret, start_pods, wait_container
 
 pytestmark = pytest.mark.long
@@ -422,14 +422,10 @@ def test_why_shows_the_progress_of_a_download_that_another_pull_makes(user, hub,
     apis, gate = {name: up(user, name) for name in sorted({"one", cluster})}, hub.stall(own)
     apis["one"].create(pod("first", f"{OPEN}/shared-{cluster}:1"))
     wait_for("the download", lambda: hub.downloads(own))
-    apis[cluster].create(pod("second", f"{OPEN}/alias-{cluster}:1"))
-
-    def shows_progress():
-        for claim in (user.clusters / ".image-cache/claims").iterdir():
-            claim.touch()  # the other cluster would soon take over a download that stalls
-        return re.search(r"alias-\w+:1: [3-7].\d of", user.skiff("why second").stdout)
-
-    wait_for("the progress", shows_progress)
-    assert hub.downloads(own) == 1
+    claim = user.clusters / ".image-cache/claims" / digest(own).removeprefix("sha256:")
+    with traffic(lambda: os.utime(claim), None, pause=0.05):  # the other cluster would take over a download that stalls
+        apis[cluster].create(pod("second", f"{OPEN}/alias-{cluster}:1"))
+        wait_for("the progress", lambda: re.search(r"alias-\w+:1: [3-7].\d of", user.skiff("why second").stdout))
+        assert hub.downloads(own) == 1
     gate.set()
     apis[cluster].wait_ready("second")
