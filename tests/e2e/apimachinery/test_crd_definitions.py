@@ -195,3 +195,22 @@ def test_deleting_a_crd_named_like_a_built_in_resource_spares_its_objects(admin)
     establish(admin, definition)
     admin.delete("crd", "ingressclasses." + group)
     admin.expect(200, "GET", f"/apis/{group}/v1/ingressclasses/kept")
+
+
+def test_a_crd_does_not_replace_a_built_in_definition_of_openapi_v2(admin):
+    name, path = "io.k8s.api.core.v1.Pod", "/apis/core.api.k8s.io/v1/pods/{name}"
+
+    def document():
+        return admin.expect(200, "GET", "/openapi/v2", headers={"Accept": "application/json"})
+
+    before = document()["definitions"]
+    definition = crd("Pod", crd_version(object_schema(own=TEXT)), group="core.api.k8s.io", scope="Cluster")
+    definition["metadata"]["annotations"] = {APPROVAL: "unapproved"}
+    establish(admin, definition)
+    wait_for("the CRD's path", lambda: path in document()["paths"])
+    after = document()
+    for built_in in name, name + "List":
+        assert after["definitions"][built_in] == before[built_in]
+    assert after["paths"][path]["get"]["responses"]["200"]["schema"]["$ref"] == f"#/definitions/{name}_v2"
+    assert "own" in after["definitions"][name + "_v2"]["properties"]
+    admin.delete("crd", "pods.core.api.k8s.io")

@@ -72,14 +72,36 @@ std::string v3_document(const std::vector<api::ResourcePtr>& resources,
   return api::to_json(doc);
 }
 
-Value v2_document(const std::vector<api::ResourcePtr>& resources,
-                  const openapi::CustomResources& custom, const std::string& version,
-                  std::vector<Value> others) {
+Value v2_part(const std::vector<api::ResourcePtr>& resources,
+              const openapi::CustomResources& custom, const std::string& version) {
   Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version)}});
   doc.set("paths", openapi::paths(Dialect::v2, resources));
   Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
   openapi::add_custom_definitions(Dialect::v2, custom, schemas);
   doc.set("definitions", std::move(schemas));
+  return doc;
+}
+
+// A definition is named after its reversed group, so the kind Pod of the group core.api.k8s.io has
+// the name of the built-in one.
+bool has_built_in_name(const api::Resource& custom) {
+  return api::find_type(custom.type->name) != nullptr ||
+         api::find_type(api::definition_name(custom.group, custom.version,
+                                             custom.custom->list_kind)) != nullptr;
+}
+
+Value v2_document(std::vector<api::ResourcePtr> resources, openapi::CustomResources custom,
+                  const std::string& version, std::vector<Value> others) {
+  // These are merged like another server's, which renames them.
+  std::vector<Value> conflicting;
+  for (const auto& entry : custom) {
+    if (has_built_in_name(*entry.first))
+      conflicting.push_back(v2_part({entry.first}, {entry}, version));
+  }
+  std::erase_if(resources, [](const auto& r) { return r->custom && has_built_in_name(*r); });
+  std::erase_if(custom, [](const auto& entry) { return has_built_in_name(*entry.first); });
+  Value doc = v2_part(resources, custom, version);
+  for (Value& part : conflicting) openapi::merge(doc, std::move(part));
   for (Value& other : others) openapi::merge(doc, std::move(other));
   doc.set("securityDefinitions", Value::object({{"BearerToken", bearer_token()}}));
   return doc;
