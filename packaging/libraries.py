@@ -5,6 +5,7 @@ With --source, writes the C++ file that embeds the list instead. `skiff version`
 updates all read the list from the binary, so they describe what was linked, not what is installed later."""
 import argparse
 import json
+import os
 import pathlib
 import platform
 import re
@@ -56,6 +57,12 @@ def installed(compiler, root, shared):
     }
 
 
+def updated_since(earlier, current):
+    """Returns the names of the packages that both lists have, in different versions."""
+    versions = {library["package"]: library["version"] for library in earlier["libraries"]}
+    return [e["package"] for e in current["libraries"] if versions.get(e["package"], e["version"]) != e["version"]]
+
+
 def embedded(binary):
     """Returns the list in the bytes of an executable for any architecture, or None."""
     found = re.search(rb'\{"distribution": \{"id": [^\0]*', binary)
@@ -102,15 +109,60 @@ def pending_updates(linked, architecture):
     return pending
 
 
+def known_updates(linked):
+    """Returns (library, version) for each library of which the host's apt would install a newer version. Needs no network."""
+    names = [library["package"] for library in linked["libraries"]]
+    policy = output("env", "LC_ALL=C", "apt-cache", "policy", *names)
+    candidates = dict(re.findall(r"^([^\s:]+)\S*:\n  Installed: .*\n  Candidate: (\d\S*)$", policy, re.M))
+    offers = [(library, candidates.get(library["package"], library["version"])) for library in linked["libraries"]]
+    return [offer for offer in offers if offer[1] != offer[0]["version"] and is_newer(offer[1], offer[0]["version"])]
+
+
+def update_warning(linked, root):
+    """Returns a text about the pending updates of a source build's libraries, or None if there are none."""
+    if not linked["libraries"]:
+        return None
+    in_container = "SKIFF_IN_CONTAINER" in os.environ
+    try:
+        if root or in_container:  # the host's apt has no indexes for these
+            architecture = next(e["architecture"] for e in linked["libraries"] if e["package"] == "libc6-dev")
+            pending = pending_updates(linked, architecture)
+        else:
+            pending = known_updates(linked)
+    except (SystemExit, subprocess.CalledProcessError) as error:
+        return str(error).splitlines()[0]
+    if not pending:
+        return None
+    lines = [f"  {library['package']} {library['version']} -> {version}" for library, version, *_ in pending]
+    remedy = "sudo apt-get install --only-upgrade " + " ".join(library["package"] for library, *_ in pending)
+    remedy = "./dev update-libraries" if in_container else f"rm -r {root}" if root else remedy
+    heading = "skiff contains libraries that have updates, which may fix vulnerabilities:"
+    return "\n".join([heading, *lines, f"Run this, and build again: {remedy}"])
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("compiler")
     parser.add_argument("--sysroot", type=pathlib.Path)
     parser.add_argument("--source", type=pathlib.Path)
     parser.add_argument("--shared", action="store_true", help="the build uses shared libraries")
+    parser.add_argument(
+        "--updated-since",
+        type=pathlib.Path,
+        metavar="FILE",
+        help="print only the names of the packages that have another version in this earlier output, if it exists",
+    )
+    parser.add_argument("--warn", action="store_true", help="only warn of packages that have pending updates")
     options = parser.parse_args()
-    text = json.dumps(installed(options.compiler, options.sysroot, options.shared))
-    if not options.source:
+    current = installed(options.compiler, options.sysroot, options.shared)
+    text = json.dumps(current)
+    if options.warn:
+        if warning := update_warning(current, options.sysroot):
+            print(f"warning: {warning}", file=sys.stderr)
+    elif options.updated_since:
+        if options.updated_since.exists():
+            print(*updated_since(json.loads(options.updated_since.read_text()), current), sep=", ")
+    elif not options.source:
         print(text)
     elif not options.source.exists() or options.source.read_text() != SOURCE.format(text):
         options.source.write_text(SOURCE.format(text))  # only then, so that other packages cause no new link

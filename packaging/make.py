@@ -24,6 +24,9 @@ import sbom
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 ARCHITECTURES = {62: "amd64", 183: "arm64", 40: "armv7"}  # e_machine in an ELF header
+# Git pathspecs of what the files of a release are made from.
+SOURCES = ["CMakeLists.txt", "CMakePresets.json", "Dockerfile", "LICENSE", "cmake", "configs", "include", "packaging"]
+SOURCES += ["src", "third_party", "web", ":!packaging/check.py", ":!*.md"]
 
 CONTROL = """Package: skiff
 Version: {version}
@@ -49,6 +52,16 @@ UTC_ZONE = struct.pack(">4s32xII6x4s", b"TZif", 1, 4, b"UTC")
 
 def git(*arguments):
     return subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True).stdout.split()
+
+
+def digest_of_files(pathspecs):
+    """Returns a digest of the names and current contents of the tracked files that match."""
+    listed = subprocess.run(["git", "-C", ROOT, "ls-files", "-z", "--", *pathspecs], capture_output=True).stdout
+    digest = hashlib.sha256()
+    for name in filter(None, listed.split(b"\0")):
+        if (path := ROOT / os.fsdecode(name)).is_file():
+            digest.update(name + b"\0" + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
 
 
 def debian_name(architecture):
@@ -202,7 +215,7 @@ def container_image(version, architecture, binary, when):
 def release_files(binary, symbols, architecture, linked):
     """Returns the files by their names."""
     version, when = project_version(), epoch()
-    materials = sbom.document(version, binary, linked, when)
+    materials = sbom.document(version, binary, linked, digest_of_files(SOURCES), when)
     service = (ROOT / "configs" / "skiff.service").read_text()
     service = service.replace("ExecStart=/usr/local/bin/skiff", PACKAGED_START).encode()
     license_text = (ROOT / "LICENSE").read_bytes()

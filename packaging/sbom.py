@@ -50,8 +50,16 @@ def relationship(source, kind, target):
     return {"spdxElementId": source["SPDXID"], "relationshipType": kind, "relatedSpdxElement": target["SPDXID"]}
 
 
-def document(version, binary, linked, when):
-    """`linked` is the list that packaging/libraries.py has embedded in the binary."""
+def source_info(checkout):
+    return f"built from the sources with the digest {checkout}"
+
+
+def is_built_from(document, checkout):
+    return json.loads(document)["packages"][0].get("sourceInfo") == source_info(checkout)
+
+
+def document(version, binary, linked, checkout, when):
+    """`linked` is the list that packaging/libraries.py has embedded in the binary. `checkout` is a digest of skiff's sources."""
     digest = hashlib.sha256(binary).hexdigest()
     own = package(
         "Package",
@@ -60,6 +68,7 @@ def document(version, binary, linked, when):
         f"pkg:generic/skiff@{version}",
         supplier="Organization: The skiff authors",
         licenseDeclared="Apache-2.0",
+        sourceInfo=source_info(checkout),
         checksums=[{"algorithm": "SHA256", "checksumValue": digest}],
     )
     distribution = linked["distribution"]

@@ -12,7 +12,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 SUITE, DISTRIBUTION = "trixie", {"id": "debian", "version": "13"}
-LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
+LIBRARIES = ("lib", "rapidjson", "zlib")  # name prefixes of linked packages
 KERNEL_HEADERS = "linux-libc-dev"  # not listed, because scanners would report the kernel's advisories
 PACKAGE_FORMAT = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n"
 

@@ -15,9 +15,10 @@ import sys
 import yaml
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
+import gate_table
 import sandbox
 import tools
-from common import KUBERNETES, ROOT
+from common import KUBERNETES
 from nodes import API_ONLY, Server
 
 IGNORED = re.compile(r"\bv\d+(alpha|beta)\d+\b|helm\.cattle\.io")  # unstable versions, and CRDs that skiff installs
@@ -88,6 +89,10 @@ def resources(documents):
     }
 
 
+def read_discovery(directory):
+    return [json.loads(path.read_text()) for path in sorted(directory.glob("*.json"))]
+
+
 def discovery_of(get):
     versions = [version["groupVersion"] for group in get("/apis")["groups"] for version in group["versions"]]
     return [get("/api/v1")] + [get("/apis/" + version) for version in versions]
@@ -127,22 +132,28 @@ def roles_of(get):
 
 
 def upstream_gates(path, version):
-    """The gates of `version`, with their defaults and whether they are locked."""
+    """Name -> the name of its GateState, for the gates of `version`."""
     numbers = lambda text: [int(part) for part in text.split(".")]
     found = {}
     for gate in yaml.safe_load(path.read_text()):
         stages = [stage for stage in gate["versionedSpecs"] if numbers(stage["version"]) <= numbers(version)]
         if stages:
-            found[gate["name"],] = {"default": stages[-1]["default"], "locked": stages[-1]["lockToDefault"]}
+            found[gate["name"]] = "locked_" * stages[-1]["lockToDefault"] + ("on" if stages[-1]["default"] else "off")
     return found
 
 
+def latest_gate_change(path):
+    """The minor version of the release that a list of gates belongs to."""
+    gates = yaml.safe_load(path.read_text())
+    return max(int(stage["version"].split(".")[1]) for gate in gates for stage in gate["versionedSpecs"])
+
+
 def own_gates(version):
-    oldest = (ROOT / "include/skiff/api/version.hpp").read_text().split("kOldestRelease{")[1].split("}")[0]
-    index = int(version.split(".")[1]) - int(oldest)
-    rows = re.findall(r'\{"(\w+)", "([-+TF.]+)"', (ROOT / "src/api/schema/gate_table.hpp").read_text())
-    stages = {name: text[min(index, len(text) - 1)] for name, text in rows}
-    return {(name,): {"default": s in "+T", "locked": s in "TF"} for name, s in stages.items() if s != "."}
+    return {name: gate.state(int(version.split(".")[1])) for name, gate in gate_table.read().items()}
+
+
+def gate_entries(states):
+    return {(name,): {"state": state} for name, state in states.items() if state != "absent"}
 
 
 def report(title, theirs, ours):
@@ -207,12 +218,12 @@ def main():
             count += report("Operations", operations(document), operations(own))
             count += report("Fields", fields(document), fields(own))
         if args.discovery:
-            theirs = [json.loads(path.read_text()) for path in args.discovery.glob("*.json")]
-            count += report("Discovery", resources(theirs), resources(discovery_of(get)))
+            count += report("Discovery", resources(read_discovery(args.discovery)), resources(discovery_of(get)))
         if roles:
             count += report("Default roles", grants(roles), grants(roles_of(get)))
     if args.gates:
-        count += report("Feature gates", upstream_gates(args.gates, args.version), own_gates(args.version))
+        theirs, ours = upstream_gates(args.gates, args.version), own_gates(args.version)
+        count += report("Feature gates", gate_entries(theirs), gate_entries(ours))
     return int(count > 0)
 
 

@@ -15,14 +15,15 @@
 namespace skiff::api {
 namespace {
 
-static_assert(std::ranges::is_sorted(kFeatureGates, {}, &FeatureGate::name));
-static_assert(std::ranges::all_of(kFeatureGates, [](const FeatureGate& gate) {
-  return gate.defaults.size() == kReleaseCount;
+static_assert(std::ranges::is_sorted(gate_table::kGates, {}, &FeatureGate::name));
+static_assert(std::ranges::all_of(gate_table::kGates, [](const FeatureGate& gate) {
+  return std::ranges::is_sorted(gate.changes, {}, &GateChange::minor) &&
+         std::rbegin(gate.changes)->minor <= kNewestRelease.minor;
 }));
 
 const FeatureGate* find_gate(std::string_view name) {
-  const auto* gate = std::ranges::lower_bound(kFeatureGates, name, {}, &FeatureGate::name);
-  return gate != std::end(kFeatureGates) && gate->name == name ? gate : nullptr;
+  const auto* gate = std::ranges::lower_bound(gate_table::kGates, name, {}, &FeatureGate::name);
+  return gate != std::end(gate_table::kGates) && gate->name == name ? gate : nullptr;
 }
 
 const FeatureGate& known_gate(std::string_view name) {
@@ -31,10 +32,14 @@ const FeatureGate& known_gate(std::string_view name) {
   return *gate;
 }
 
+// A gate that upstream has removed keeps its last value.
 bool default_value(const FeatureGate& gate, Release release) {
-  const std::size_t last = gate.defaults.find_last_not_of('.', index_of(release));
-  return gate.support != Support::missing && last != std::string_view::npos &&
-         (gate.defaults[last] == '+' || gate.defaults[last] == 'T');
+  bool enabled = false;
+  for (const auto& [minor, state] : gate.changes) {
+    if (minor <= release.minor && state != GateState::absent)
+      enabled = state == GateState::on || state == GateState::locked_on;
+  }
+  return enabled && gate.support != Support::missing;
 }
 
 bool is_enabled_in(const Emulation& emulation, std::string_view name) {
@@ -68,7 +73,7 @@ const Selection& selection() {
 bool is_unimplemented(std::string_view gate) {
   if (gate.empty()) return false;
   const FeatureGate& row = known_gate(gate);
-  return row.support == Support::missing && row.defaults[index_of(release())] == '+';
+  return row.support == Support::missing && row.state(release()) == GateState::on;
 }
 
 }  // namespace
@@ -112,12 +117,13 @@ Result<GateSettings> parse_gate_settings(std::string_view text) {
 
 Result<void> check_gate(Release release, std::string_view name, bool enabled) {
   const FeatureGate* gate = find_gate(name);
-  const char state = gate ? gate->defaults[index_of(release)] : '.';
+  const GateState state = gate ? gate->state(release) : GateState::absent;
   const std::string subject = "feature gate " + std::string(name);
-  if (state == '.') return bad_request("Kubernetes " + release.text() + " has no " + subject);
+  if (state == GateState::absent)
+    return bad_request("Kubernetes " + release.text() + " has no " + subject);
   if (enabled == default_value(*gate, release)) return {};
   const std::string stays = enabled ? "disabled" : "enabled";
-  if (state == 'T' || state == 'F')
+  if (state == GateState::locked_on || state == GateState::locked_off)
     return bad_request(subject + " is always " + stays + " in Kubernetes " + release.text());
   if (gate->support == Support::switchable) return {};
   return bad_request(subject + " cannot be switched and stays " + stays);
@@ -126,7 +132,7 @@ Result<void> check_gate(Release release, std::string_view name, bool enabled) {
 Result<void> emulate(const Emulation& emulation) {
   for (const auto& [name, enabled] : emulation.gates)
     SKIFF_CHECK(check_gate(emulation.release, name, enabled));
-  for (const auto& [gate, needed] : kGateDependencies) {
+  for (const auto& [gate, needed] : gate_table::kDependencies) {
     if (is_enabled_in(emulation, gate) && !is_enabled_in(emulation, needed))
       return bad_request("feature gate " + std::string(gate) + " needs " + std::string(needed));
   }
@@ -145,8 +151,8 @@ bool feature_enabled(std::string_view name) {
 
 void publish_gate_metrics(metrics::Registry& registry) {
   registry.on_render([&registry] {
-    for (const FeatureGate& gate : kFeatureGates) {
-      if (gate.defaults[index_of(release())] == '.') continue;
+    for (const FeatureGate& gate : gate_table::kGates) {
+      if (gate.state(release()) == GateState::absent) continue;
       registry
           .gauge("kubernetes_feature_enabled", "1 if the feature gate is enabled, otherwise 0.",
                  {"name"}, {std::string(gate.name)})
@@ -183,7 +189,7 @@ UnsupportedFields::UnsupportedFields(const Emulation& target) {
   for (const Type* type : tables::of(target.release).types) target_types.emplace(type->name, type);
   // What belongs to a gate that is disabled already has no effect now, and stays stored.
   const auto is_enabled = [&](std::string_view gate) {
-    const bool in_target = known_gate(gate).defaults[index_of(target.release)] != '.';
+    const bool in_target = known_gate(gate).state(target.release) != GateState::absent;
     return is_enabled_in(target, gate) || (in_target && !feature_enabled(gate));
   };
   const auto exists = [&](const Type& type, const Field& field) {

@@ -4,12 +4,12 @@ With --upstream DIR, the same expectations are checked against that kube-apiserv
 """
 import collections
 import json
-import re
 
 import pytest
 
+import gate_table
 import upstream
-from common import ROOT, metric_value, run, wait_for
+from common import metric_value, run, wait_for
 from extensions import DEFINITIONS, crd, crd_version, establish
 from manifests import manifest
 from nodes import API_ONLY, Server
@@ -318,9 +318,8 @@ def test_a_version_has_its_features_and_no_later_ones(start, minor, newest, eith
 def test_gates_can_be_switched(start, minor):
     """Switches every gate that has the other value in that version, and is not locked there."""
     enabled = minor < 36
-    table = (ROOT / "src/api/schema/gate_table.hpp").read_text()
-    switchable = re.findall(r'\{"(\w+)", "([-+TF.]+)", Support::switchable', table)
-    names = [name for name, stages in switchable if stages[minor - MINORS[0]] == ("-" if enabled else "+")]
+    switchable = {name: gate for name, gate in gate_table.read().items() if gate.support == "switchable"}
+    names = [name for name, gate in switchable.items() if gate.state(minor) == ("off" if enabled else "on")]
     if minor >= 37:
         names.remove("DRADeviceTaints")  # DeviceTaintRules need it
     api = start("--feature-gates=" + ",".join(f"{name}={str(enabled).lower()}" for name in names))
@@ -371,3 +370,4 @@ def test_later_fixes_of_gated_fields_apply(start, minor):
     api.post(api.path("nodes"), "a")
     node = {"metadata": {"name": "a"}, "status": {"nodeInfo": {"swap": {"capacity": 0}}}}
     api.expect(422, "PUT", "/api/v1/nodes/a/status", node)
+    api.post(api.path("nodes"), "b", 422, status=node["status"])

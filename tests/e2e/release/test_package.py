@@ -1,9 +1,11 @@
 """The output of ./dev package is reproducible and readable by dpkg, names the libraries that were linked, and is refused while
 one of them has an update."""
 import json
+import os
 import pathlib
 import re
 import shutil
+import sys
 
 import pytest
 
@@ -110,8 +112,8 @@ def test_a_cross_build_lists_its_own_libraries(tmp_path):
     assert parts["openssl"]["versionInfo"] == "9.9-arm" and "sqlite3" not in parts, parts
 
 
-def package_with_archive(suites):
-    """Packages with apt reading a local archive, whose suites (suffix -> package -> version) offer only these packages."""
+def apt_configuration(suites):
+    """Returns a file for APT_CONFIG with a local archive, whose suites (suffix -> package -> version) offer only these packages."""
     archive = sandbox.directory()
     architecture, sources = output("dpkg", "--print-architecture").strip(), ""
     for suffix, offers in suites.items():
@@ -131,9 +133,39 @@ def package_with_archive(suites):
         )
     (archive / "sources.list").write_text(sources)
     (archive / "apt.conf").write_text(f'Dir::Etc::sourcelist "{archive}/sources.list"; Dir::Etc::sourceparts "-";\n')
-    done = releases.make(HOST_BUILD, archive / "release", ok=False, APT_CONFIG=str(archive / "apt.conf"))
-    assert (done.returncode == 0) == (archive / "release").exists(), f"{done.returncode}: {done.stderr}"
+    return archive / "apt.conf"
+
+
+def package_with_archive(suites):
+    release = sandbox.directory() / "release"
+    done = releases.make(HOST_BUILD, release, ok=False, APT_CONFIG=str(apt_configuration(suites)))
+    assert (done.returncode == 0) == release.exists(), f"{done.returncode}: {done.stderr}"
     return done
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("in_container", [False, True])
+def test_a_source_build_warns_of_pending_updates(in_container):
+    def warning(suites):
+        configuration = apt_configuration(suites)
+        environment = {**os.environ, "APT_CONFIG": str(configuration)}
+        if in_container:
+            environment["SKIFF_IN_CONTAINER"] = "1"
+        else:
+            (configuration.parent / "lists/partial").mkdir(parents=True)
+            with open(configuration, "a") as file:
+                file.write(f'Dir::State::lists "{configuration.parent}/lists"; Dir::Cache "{configuration.parent}";\n')
+            run("apt-get", "update", env=environment)
+        return run(sys.executable, ROOT / "packaging/libraries.py", "clang++-19", "--warn", env=environment).stderr
+
+    current = {each["package"]: each["version"] for each in libraries.installed("clang++-19", None, False)["libraries"]}
+    suites = {"": current, "-security": {"libssl-dev": "1.0-1"}, "-backports": current}
+    assert warning(suites) == ""
+    text = warning({**suites, "-security": {"libssl-dev": "99-1"}})
+    assert re.findall(r"(?m)^  (.*)", text) == [f"libssl-dev {current['libssl-dev']} -> 99-1"]
+    assert text.endswith("./dev update-libraries\n" if in_container else "--only-upgrade libssl-dev\n")
+    if in_container:
+        assert warning({**suites, "-security": None}).startswith("warning: failed to check")
 
 
 @pytest.mark.full
@@ -155,15 +187,33 @@ def test_pending_updates_stop_a_release():
         assert done.returncode == 1 and message in done.stderr, f"expected {message}: {done.stderr}"
 
 
-def test_every_library_is_known():
-    """A library that third_party/packages.txt omits would be missing from the list, and from the cross build."""
-    cache = ROOT / "build" / "CMakeCache.txt"
-    if not cache.exists():
+@pytest.fixture(scope="module")
+def archives():
+    """The paths of the libraries in the binary's link command, by their packages."""
+    rules = ROOT / "build/build.ninja"
+    if not rules.exists():
         pytest.skip("build/ was not made by cmake")
-    archives = re.findall(r"^SKIFF_LIB_\w+:FILEPATH=.*/(\S+)$", cache.read_text(), re.MULTILINE)
-    assert "libssl.a" in archives
-    owners = output("dpkg-query", "-S", *(f"*/{name}" for name in archives)).splitlines()
-    known = set(linked(HOST_BUILD))
-    for name in archives:
-        packages = {line.partition(":")[0] for line in owners if line.endswith("/" + name)}
-        assert packages & known, f"{name} is in {packages}: add its package to third_party/packages.txt"
+    command = re.search(r"(?ms)^build skiff: .*?^  LINK_LIBRARIES = (.*?)$", rules.read_text())[1]
+    paths = {pathlib.Path(path).name: path for path in re.findall(r"/usr/lib/[^\s,]+\.a", command)}
+    owners = output("dpkg-query", "-S", *(f"*/{name}" for name in paths))
+    found = {}
+    for package, name in re.findall(r"(?m)^([^:\s]+)\S*: \S*/(\S+)$", owners):
+        found.setdefault(package, set()).add(paths[name])
+    assert "libssl-dev" in found
+    return found
+
+
+def test_the_list_has_the_libraries_of_the_link_and_no_others(archives):
+    """A library that third_party/packages.txt omits would be missing from the list, and from the cross build."""
+    implicit = r"lib(c6|stdc\+\+-\d+|gcc-\d+)-dev|tzdata"
+    headers = r"(libboost[\d.]+|libcli11|libfmt|libprotozero|libtomlplusplus|rapidjson)-dev"
+    assert {name for name in linked(HOST_BUILD) if not re.fullmatch(f"{implicit}|{headers}", name)} == archives.keys()
+
+
+@pytest.mark.full
+def test_the_binary_has_code_of_every_library_of_the_link(archives):
+    def functions(*paths):
+        return set(re.findall(r"(?m) [Tt] (\S+)$", output("nm", "--defined-only", *paths)))
+
+    present = functions(f"{HOST_BUILD}.debug")
+    assert [package for package, paths in archives.items() if not present & functions("--extern-only", *paths)] == []
