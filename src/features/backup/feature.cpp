@@ -4,12 +4,14 @@
 #include <optional>
 
 #include "commands.hpp"
+#include "lost_objects.hpp"
 #include "recovery.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/membership/membership.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -35,6 +37,11 @@ class BackupFeature final : public Feature {
   Task<Result<bool>> replace_database(Env env, const daemon::NodeOptions* server,
                                       const membership::Encryption* encryption,
                                       std::string damage) override {
+    if (membership::is_only_member(server->data_dir)) {
+      const Result<bool> repaired =
+          co_await repair_only_member(env, server->data_dir, encryption->encryptor(), damage);
+      if (!repaired || *repaired) co_return repaired;
+    }
     if (!settings_.auto_restore) co_return false;
     RestoreRequest request;
     request.path = settings_.directory_for(server->data_dir);
@@ -45,8 +52,10 @@ class BackupFeature final : public Feature {
   }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
-    if (settings_.auto_restore && server.registry.store().may_lag())
-      log::warn("backup", "--snapshot-auto-restore does not apply with Raft or etcd");
+    if (settings_.auto_restore && server.registry.store().may_lag() &&
+        !membership::is_only_member(server.options.data_dir))
+      log::warn("backup", "--snapshot-auto-restore does not apply with several servers or etcd");
+    api.admission_plugins.push_back(make_restore_announcer(server.registry.store()));
     ServerContext own = server;
     own.env.blocking = &thread_.emplace(1);
     SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
@@ -81,7 +90,8 @@ class BackupFeature final : public Feature {
     const std::string directory = settings_.directory_for(server.data_dir);
     const std::vector<std::string> snapshots = list_snapshots(directory);
     std::string advice;
-    if (daemon::NodeRecord::read(server.data_dir).datastore == "sqlite") {
+    if (daemon::NodeRecord::read(server.data_dir).datastore == "sqlite" ||
+        membership::is_only_member(server.data_dir)) {
       const bool elsewhere = !snapshots.empty() && !settings_.directory.empty();
       const std::string& passphrase = settings_.targets.passphrase_file;
       advice = fmt::format(

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/apiregistration.hpp"
+#include "skiff/api/views/storage.hpp"
 #include "skiff/api/wellknown/lost_state.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -19,6 +20,8 @@ constexpr std::string_view kNodeKeys = "/core/nodes/";
 constexpr std::string_view kVolumeKeys = "/core/persistentvolumes/";
 constexpr std::string_view kClaimKeys = "/core/persistentvolumeclaims/";
 constexpr std::string_view kApiServiceKeys = "/apiregistration.k8s.io/apiservices/";
+constexpr std::string_view kSecretKeys = "/core/secrets/";
+constexpr const char* kLastRestoreKey = "/skiff/last-restore";  // its value is kStateRestored's
 
 // Null for one of skiff's own records.
 api::Value stored_object(const store::Record& record) {
@@ -91,6 +94,69 @@ std::string reserve_volume(api::Value& object, const Inventory& inventory) {
   return done;
 }
 
+bool is_token_secret(std::string_view key, const api::Value& object) {
+  return key.starts_with(kSecretKeys) &&
+         api::corev1::Secret(object).type() == "kubernetes.io/service-account-token";
+}
+
+// The token is valid only for the lost UID. Without both, the Secret gets one of the new account.
+std::string reserve_token(api::Value& object, const Inventory& inventory) {
+  constexpr const char* kAccountUid = "kubernetes.io/service-account.uid";
+  const std::string uid = AnyObject(object).annotations()[kAccountUid];
+  if (uid.empty() || inventory.uids.contains(uid)) return "";
+  const auto edit = api::edit<api::corev1::Secret>(object);
+  edit.metadata().annotations().erase(kAccountUid);
+  edit.data().erase("token");
+  return "gets a new token when its ServiceAccount exists";
+}
+
+struct Dependency {
+  template <class T>
+  static Dependency on(const std::string& ns, std::string name) {
+    std::string key =
+        fmt::format("/core/{}/{}{}{}", T::kResource.resource, ns, ns.empty() ? "" : "/", name);
+    return {T::kResource.kind, std::move(name), std::move(key)};
+  }
+  std::string_view kind;
+  std::string name, key;
+};
+
+// The objects for whose absence a controller deletes this one, other than its owners. See
+// "Salvage" in docs/internals/store.md.
+std::vector<Dependency> dependencies(std::string_view key, const api::Value& object) {
+  namespace core = api::corev1;
+  const AnyObject self(object);
+  if (key.starts_with("/core/pods/"))
+    return {Dependency::on<core::Node>("", core::Pod(object).spec().node_name())};
+  if (key.starts_with("/storage.k8s.io/volumeattachments/")) {
+    const api::storagev1::VolumeAttachment attachment(object);
+    return {Dependency::on<core::Node>("", attachment.spec().node_name())};
+  }
+  if (key.starts_with("/core/endpoints/"))
+    return {Dependency::on<core::Service>(self.ns(), self.name())};
+  if (key.starts_with("/discovery.k8s.io/endpointslices/") &&
+      self.labels()["endpointslice.kubernetes.io/managed-by"] ==
+          "endpointslicemirroring-controller.k8s.io") {
+    const std::string service = self.labels()["kubernetes.io/service-name"];
+    return {Dependency::on<core::Endpoints>(self.ns(), service),
+            Dependency::on<core::Service>(self.ns(), service)};
+  }
+  if (!is_token_secret(key, object)) return {};
+  const std::string account = self.annotations()["kubernetes.io/service-account.name"];
+  return {Dependency::on<core::ServiceAccount>(self.ns(), account)};
+}
+
+std::string mark_lost_dependency(std::string_view key, api::Value& object,
+                                 const Inventory& inventory) {
+  for (const Dependency& needed : dependencies(key, object)) {
+    if (needed.name.empty() || inventory.keys.contains(needed.key)) continue;
+    api::edit<AnyObject>(object).metadata().annotations().set(
+        wellknown::kLostDependency, fmt::format("{}/{}", needed.kind, needed.name));
+    return fmt::format("kept without its {} {}", needed.kind, needed.name);
+  }
+  return "";
+}
+
 // The keys of objects without which this one is of no use.
 std::vector<std::string> needed_keys(std::string_view key, const api::Value& object) {
   std::vector<std::string> out;
@@ -109,10 +175,40 @@ std::vector<std::string> needed_keys(std::string_view key, const api::Value& obj
   return out;
 }
 
+class RestoreAnnouncer final : public registry::AdmissionPlugin {
+ public:
+  explicit RestoreAnnouncer(const store::Store& store) : store_(store) {}
+
+  bool handles(const api::Resource& stored) const override {
+    return stored.group.empty() && stored.kind == api::corev1::Node::kResource.kind;
+  }
+  Result<void> mutate(const registry::AdmissionRequest& request) override {
+    if (request.old != nullptr) return {};
+    const Result<store::ItemPtr> last = store_.get(kLastRestoreKey);
+    if (!last) return ignore_error(Code::not_found, last);
+    const auto metadata = api::edit<AnyObject>(*request.object).metadata();
+    metadata.annotations().set(wellknown::kStateRestored, std::string((*last)->value));
+    return {};
+  }
+
+ private:
+  const store::Store& store_;
+};
+
 }  // namespace
+
+std::shared_ptr<registry::AdmissionPlugin> make_restore_announcer(const store::Store& store) {
+  return std::make_shared<RestoreAnnouncer>(store);
+}
 
 void announce_restore(ClusterState& state) {
   const std::string restore = fmt::to_string(state.revision);
+  std::erase_if(state.records, [](const auto& r) { return r.item->key == kLastRestoreKey; });
+  auto last = std::make_shared<store::Item>();
+  last->key = kLastRestoreKey;
+  last->value = restore;
+  last->created = last->modified = ++state.revision;
+  state.records.emplace_back().item = std::move(last);
   for (store::Record& record : state.records) {
     if (!record.item->key.starts_with(kNodeKeys)) continue;
     api::Value node = stored_object(record);
@@ -135,7 +231,8 @@ std::vector<std::string> protect_dependents(ClusterState& state) {
     }
     const std::size_t before = lines.size();
     for (const std::string& done :
-         {remove_lost_owners(object, inventory),
+         {remove_lost_owners(object, inventory), mark_lost_dependency(key, object, inventory),
+          is_token_secret(key, object) ? reserve_token(object, inventory) : std::string(),
           key.starts_with(kVolumeKeys) ? reserve_volume(object, inventory) : std::string()}) {
       if (!done.empty()) lines.push_back(fmt::format("{}: {}", describe_key(key), done));
     }

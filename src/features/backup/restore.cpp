@@ -24,6 +24,8 @@
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
 #include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/membership.hpp"
+#include "skiff/program/membership/only_member.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
@@ -71,7 +73,8 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
 }
 
 Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& r) {
-  if (cmdutil::path_exists(r.data_dir + "/server.json")) {
+  SKIFF_TRY(const bool is_alone, membership::confirm_only_member(r.data_dir));
+  if (cmdutil::path_exists(r.data_dir + "/server.json") && !is_alone) {
     return bad_request(
         r.data_dir +
         " belongs to a high-availability cluster; stop all servers, move raft, "
@@ -243,6 +246,9 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
   if (had_database) {
     backups = old + (backups.empty() ? "" : " and " + backups);
   }
+  // The only member of a Raft cluster begins a new log.
+  if (membership::is_only_member(r.data_dir))
+    SKIFF_CHECK(move_to_backup(r.data_dir + "/raft", now));
   SKIFF_CHECK(install_database(staged_database, r.data_dir));
   SKIFF_CHECK(daemon::forget_datastore(r.data_dir));
   return backups;

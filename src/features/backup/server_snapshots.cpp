@@ -112,7 +112,11 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
     how.min_free_percent = min_free_percent;
     return store::save_snapshot(env, store, std::move(path), std::move(how));
   };
-  if (!settings.interval && server.scope.only_copy) use_default_schedule(scheduler);
+  if (!settings.interval && server.scope.only_copy) {
+    use_default_schedule(scheduler);
+    if (store.may_lag())
+      scheduler.is_scheduled = std::bind_front(membership::is_only_member, options.data_dir);
+  }
   scheduler.changes = std::bind_front(find_changes, &store);
   scheduler.barrier = [&store] { return store.barrier(); };
   SnapshotUploader::Options upload;

@@ -33,6 +33,8 @@ struct SnapshotSchedulerOptions {
   std::string created;   // file outside it that lists what was created there (created_files.hpp)
   Duration every{};      // 0: only on demand
   std::size_t keep = 5;  // number of verified snapshots to retain
+  // If set, the schedule pauses while this returns false. Blocks.
+  std::function<bool()> is_scheduled;
   // The intervals before the first few snapshots, while a new cluster is being set up.
   std::vector<Duration> first_intervals;
   // Older snapshots are retained only while all stay within both limits.
@@ -93,6 +95,7 @@ class SnapshotScheduler {
   Task<Duration> initial_delay();
   Duration next_interval() const;
   Task<Changes> changes();
+  Task<bool> is_paused();
 
   Env env_;
   SnapshotSchedulerOptions options_;

@@ -29,7 +29,7 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.group("Snapshots and backup");
   f.add("snapshot-schedule", &settings.interval, "DURATION",
         "interval between automatic snapshots, which are taken only after changes; 0 for none "
-        "(default: 12h on a single server, otherwise 0)",
+        "(default: 12h while this is the only server, without etcd; otherwise 0)",
         daemon::empty_means(settings.interval, cmdutil::parse_duration));
   f.add("snapshot-auto-restore", &settings.auto_restore, "",
         "if a single server cannot repair its database, go back to the newest intact snapshot in "

@@ -278,8 +278,8 @@ Task<Result<SnapshotReport>> SnapshotScheduler::report() {
   SKIFF_CO_TRY(Entries items,
                co_await listings_.run(directory, kListingTimeout, std::move(list_files)));
   const std::string last = last_time_ != WallTime{} ? format_time(last_time_) : "";
-  co_return SnapshotReport{directory, options_.every / 1s, options_.keep, last,
-                           failure_,  std::move(items)};
+  const Duration every = co_await is_paused() ? Duration::zero() : options_.every;
+  co_return SnapshotReport{directory, every / 1s, options_.keep, last, failure_, std::move(items)};
 }
 
 Task<Result<void>> SnapshotScheduler::check() {
@@ -314,6 +314,11 @@ Task<Changes> SnapshotScheduler::changes() {
   co_return found;
 }
 
+Task<bool> SnapshotScheduler::is_paused() {
+  if (!options_.is_scheduled) co_return false;
+  co_return !co_await env_.blocking->run([this] { return options_.is_scheduled(); });
+}
+
 Task<Duration> SnapshotScheduler::initial_delay() {
   Result<std::vector<std::string>> listed = co_await list_directory();
   if (!listed) co_return Duration::zero();  // the first snapshot reports it
@@ -345,6 +350,7 @@ Task<void> SnapshotScheduler::run() {
         env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
     co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
     wait = std::min(options_.every, kRetryDelay);
+    if (co_await is_paused()) continue;
     // A server that is cut off sees no changes either. An election, as after a start, ends sooner.
     Result<void> current = co_await catch_up();
     for (int attempt = 0; !current && attempt < kBarrierRetries; ++attempt) {

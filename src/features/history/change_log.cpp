@@ -78,9 +78,10 @@ Task<Result<void>> read_changes(store::Store* store, ResourceRange source, Chang
   while (true) {
     const std::size_t batch_size = store::log_read_limit(kBatchSize);
     // Compaction can overtake a long read. What is left is still the retained history.
-    options.after = std::max(options.after, store->compacted());
+    options.after = std::max(options.after, store->compacted_in(source.range));
     auto read = co_await store->history(source.range, options.after, options.until, batch_size);
-    if (!read && read.error().code == Code::expired && store->compacted() > options.after) {
+    if (!read && read.error().code == Code::expired &&
+        store->compacted_in(source.range) > options.after) {
       continue;
     }
     SKIFF_CO_TRY(const std::vector<store::Record> records, std::move(read));
@@ -153,10 +154,12 @@ Task<Result<ChangeLog>> read_change_log(registry::Registry* registry, Target tar
   out.revision = store->revision();
   if (options.until == 0 || options.until > out.revision) options.until = out.revision;
   NewestChanges newest{.limit = options.limit};
-  for (const ResourceRange& source : ranges_of(registry->catalog(), target)) {
+  const std::vector<ResourceRange> sources = ranges_of(registry->catalog(), target);
+  for (const ResourceRange& source : sources) {
     SKIFF_CO_CHECK(co_await read_changes(store, source, options, &newest));
   }
-  out.compacted = store->compacted();
+  for (const ResourceRange& source : sources)
+    out.compacted = std::max(out.compacted, store->compacted_in(source.range));
   // If compaction overtook the read, there may be a gap after the changes that it removed.
   for (auto& [revision, change] : newest.changes) {
     if (revision > out.compacted) out.changes.push_back(std::move(change));

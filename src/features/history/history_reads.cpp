@@ -103,8 +103,8 @@ std::string missing_history_note(std::int64_t compacted) {
   if (compacted <= 1) return "";
   return fmt::format(
       "; the history before revision {} is not available: the server discards changes that are "
-      "older than --history, that precede a restore, or that exceed --history-bytes, which writes "
-      "in any namespace use up",
+      "older than --history, that precede a restore, or that exceed --history-bytes, from the "
+      "largest namespaces first",
       compacted);
 }
 

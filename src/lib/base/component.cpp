@@ -5,6 +5,7 @@
 #include <boost/asio/execution.hpp>
 #include <boost/asio/io_context.hpp>
 
+#include "skiff/lib/base/owner_check.hpp"
 #include "skiff/lib/base/strand.hpp"
 #include "skiff/lib/base/watchdog.hpp"
 #include "thread_work.hpp"
@@ -120,6 +121,21 @@ bool is_running_on(const Executor& executor) noexcept {
   return component->supervisor->loop->get_executor().running_in_this_thread();
 }
 
+bool may_use_state_of(const Executor& owner) noexcept {
+  if (waiting_context != nullptr) return false;  // a thread of a BlockingPool
+  const ComponentState* component = component_of(owner);
+  if (component == nullptr) return true;
+  const Supervisor::State& state = *component->supervisor;
+  const bool is_loop_thread = std::this_thread::get_id() == state.loop_thread;
+  if (running_context != nullptr) {
+    const Strand* strand = running_context->component->strand;
+    return strand == component->strand && (strand != nullptr || is_loop_thread);
+  }
+  // Before and after the event loop runs, its thread creates and destroys everything.
+  return is_loop_thread &&
+         (component->strand == nullptr || !state.loop->get_executor().running_in_this_thread());
+}
+
 TaskContext* current_context() noexcept { return running_context; }
 
 const TaskContext* responsible_context() noexcept {
@@ -207,8 +223,10 @@ bool Activity::quarantined() const {
   if (state.has_pause && (*state.is_paused.load())(view_)) return true;
   const auto applies = [&](const auto& entry) {
     const Subject& s = entry.second.subject;
-    if (s.component != context_->component->name || s.operation != view_.operation) return false;
-    if (s.ns != view_.ns) return false;
+    if (s.operation != view_.operation || s.ns != view_.ns) return false;
+    if (s.operation == kLoadOperation)
+      return s.resource == view_.resource && !entry.second.released;
+    if (s.component != context_->component->name) return false;
     if (!s.name.empty()) return view_.uid.empty() ? !entry.second.released : s.uid == view_.uid;
     return !entry.second.released && (view_.resource.empty() || view_.resource == s.resource);
   };

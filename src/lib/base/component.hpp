@@ -5,6 +5,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <thread>
 
 #include "skiff/lib/base/atomic_shared_ptr.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -55,6 +56,7 @@ struct Supervisor::State {
 
   Supervisor* owner = nullptr;
   asio::io_context* loop = nullptr;
+  std::thread::id loop_thread = std::this_thread::get_id();
   Env env;
   ThreadMutex mutex;  // does not guard the contents of a component
   std::map<std::string, ComponentState, std::less<>> components SKIFF_GUARDED_BY(mutex);

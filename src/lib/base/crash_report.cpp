@@ -11,6 +11,8 @@
 #include <csignal>
 
 #include "component.hpp"
+#include "log_output.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "stack_dump.hpp"
 
@@ -73,6 +75,7 @@ class ReportText {
     }
   }
   std::size_t size() const { return size_; }
+  std::string_view view() const { return {text_, size_}; }
 
  private:
   static constexpr std::size_t kMaxValue = 600;
@@ -170,6 +173,7 @@ void write_crash_report(int number, void* context) {
   const std::size_t written = text.size();
   add_stack(text, context);
   text.write_to(fd, written);
+  log::flush();
   text.write_to(STDERR_FILENO);
 }
 
@@ -194,7 +198,7 @@ void on_dump_signal(int /*number*/, siginfo_t* /*info*/, void* context) {
   const char* cause = dump_cause.load();
   add_activity(text, cause != nullptr ? cause : "signal");
   add_stack(text, context);
-  text.write_to(STDERR_FILENO);
+  if (!log::try_queue(text.view())) text.write_to(STDERR_FILENO);
   errno = saved;
 }
 

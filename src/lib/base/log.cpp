@@ -5,6 +5,7 @@
 
 #include <atomic>
 
+#include "log_output.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
@@ -79,9 +80,9 @@ void set_clock(const Clock* clock) noexcept { g_clock = clock; }
 
 bool enabled(Level level) noexcept { return level >= g_level.load(std::memory_order_relaxed); }
 
-void write(Level level, std::string_view component, std::string_view message, Fields fields) {
-  const Clock* clock = g_clock.load();
-  std::string line = format_micro_time(clock != nullptr ? clock->wall() : RealClock().wall());
+std::string format_line(WallTime time, Level level, std::string_view component,
+                        std::string_view message, Fields fields) {
+  std::string line = format_micro_time(time);
   line += ' ';
   line += name_of(level);
   line += ' ';
@@ -94,17 +95,24 @@ void write(Level level, std::string_view component, std::string_view message, Fi
     line += '=';
     append_value(line, field.value);
   }
-  line = escape_controls(line);  // values come from API objects and clients
+  return escape_controls(line);  // values come from API objects and clients
+}
+
+void write_line(std::string_view line) { (void)files::write_all(STDERR_FILENO, line, "the log"); }
+
+void write(Level level, std::string_view component, std::string_view message, Fields fields) {
+  const Clock* clock = g_clock.load();
+  const WallTime time = clock != nullptr ? clock->wall() : RealClock().wall();
+  std::string line = format_line(time, level, component, message, fields);
   Sink& target = sink();
-  const ThreadLock lock(target.mutex);
-  if (target.function) {
-    target.function(line);
-    return;
+  {
+    const ThreadLock lock(target.mutex);
+    if (target.function) return target.function(line);
   }
   line += '\n';
-  // One write per line, so that lines of several processes do not mix. Errors, such as a closed
-  // stderr, are ignored.
-  (void)files::write_all(STDERR_FILENO, line, "the log");
+  if (try_queue(line)) return;
+  const ThreadLock lock(target.mutex);  // a pipe takes a long line in parts
+  write_line(line);
 }
 
 }  // namespace skiff::log

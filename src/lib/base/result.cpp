@@ -8,6 +8,7 @@
 #include <stdexcept>
 
 #include "skiff/lib/base/crash_report.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/print.hpp"
 
 namespace skiff {
@@ -151,6 +152,7 @@ void ensure_failed(const char* message, const char* file, int line) {
 
 void assertion_failed(const char* condition, const char* message, const char* file,
                       int line) noexcept {
+  log::flush();
   print_err("skiff: assertion failed: {} ({}) at {}:{}\n", message, condition, file, line);
   abort_with_cause(message);
 }

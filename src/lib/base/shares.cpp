@@ -106,10 +106,11 @@ Task<Shares::Lease> Shares::acquire_in_turn(std::string tenant, std::size_t amou
   co_return acquire(tenant, amount);
 }
 
-// Does not allocate, because destructors call it.
+// Allocates only for a tenant that held nothing, because destructors call it.
 void Shares::set_held(Tenants::iterator tenant, std::size_t held) {
   const std::size_t before = std::exchange(tenant->second.held, held);
   used_ = used_ - before + held;
+  if (account_) account_->set(tenant->first, held);
   if (held < before && returned_) returned_->notify_all();
   auto rank = ranking_.extract({before, tenant->first});
   if (tenant->second.leases.empty()) {

@@ -246,8 +246,12 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
         Activity::current() ? Activity::current()->view() : Activity::View();
     const std::string ns(view.ns);
     std::optional<Subject> sampled;  // a copy, because the activity may end meanwhile
-    if (work_is_sampled && !ns.empty())
-      sampled = {.resource = std::string(view.resource), .ns = ns, .name = std::string(view.name)};
+    if (work_is_sampled && !view.operation.empty()) {
+      sampled = {.operation = std::string(view.operation),
+                 .resource = std::string(view.resource),
+                 .ns = ns,
+                 .name = std::string(view.name)};
+    }
     auto job = [handler = std::move(handler), w = std::move(w), caller_executor, sampled,
                 guard = std::move(guard), context = current_context()]() mutable {
       // A crash on this thread counts against the object that the waiting task works on.
@@ -255,7 +259,8 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
       set_waiting_context(context);
       register_thread_arena();
       if (sampled) {
-        const Activity::View work{"", sampled->resource, sampled->ns, sampled->name};
+        const Activity::View work{sampled->operation, sampled->resource, sampled->ns,
+                                  sampled->name};
         publish_work(&work);
       }
       w();

@@ -4,12 +4,11 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <csignal>
 #include <list>
-#include <map>
 
 #include "skiff/lib/base/clock.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
 #include "thread_work.hpp"
@@ -18,10 +17,24 @@ namespace skiff {
 namespace {
 
 constexpr Duration kWorkSampleInterval = 20ms;
-constexpr unsigned kSamplesPerKillCount = 25;
+constexpr unsigned kSamplesPerKillCount = 25, kSamplesPerDecay = 3000;
 // Work is scored in bytes: the rise of the process's peak memory, and this much for each sample.
 constexpr std::uint64_t kBytesPerSample = 256U << 10U;
 constexpr std::uint64_t kMinSuspectScore = 8U << 20U;
+constexpr std::size_t kMaxPrintable = 200;
+
+// A WorkOrigin that needs no other memory.
+struct OriginText {
+  std::array<char, 63> ns{};
+  std::array<char, kMaxPrintable> object{};
+  std::size_t ns_size = 0, object_size = 0;
+
+  WorkOrigin view() const { return {{ns.data(), ns_size}, {object.data(), object_size}}; }
+  bool has_origin_of(const OriginText& other) const {
+    const WorkOrigin a = view(), b = other.view();
+    return a.ns == b.ns && (!a.ns.empty() || a.object == b.object);
+  }
+};
 
 struct PublishedWork;
 ThreadMutex published_mutex;                                                 // NOLINT
@@ -38,67 +51,106 @@ struct PublishedWork {
   }
 
   ThreadMutex mutex;
-  char text[256] SKIFF_GUARDED_BY(mutex) = {};  // "NAMESPACE RESOURCE NAME"
-  std::size_t size SKIFF_GUARDED_BY(mutex) = 0;
+  OriginText text SKIFF_GUARDED_BY(mutex);  // without an object: nothing in particular
 };
 
-std::vector<std::string> work_in_progress() {
-  std::vector<std::string> out;
+// Returns the part of `out` that it has filled.
+std::span<OriginText> work_in_progress(std::span<OriginText> out) {
+  std::size_t count = 0;
   const ThreadLock lock(published_mutex);
   for (PublishedWork* work : published_work) {
     const ThreadLock own_lock(work->mutex);
-    if (work->size > 0) out.emplace_back(work->text, work->size);
+    if (work->text.object_size > 0 && count < out.size()) out[count++] = work->text;
   }
-  return out;
+  return out.first(count);
 }
 
-struct NamespaceScore {
-  std::uint64_t total = 0, bytes = 0;
-  // A majority vote, which needs no memory for each object.
-  std::string object;
-  std::uint64_t lead = 0;
+struct OriginScore {
+  OriginText origin;  // its object wins a majority vote, which needs no memory for each object
+  std::uint64_t time = 0, bytes = 0, lead = 0;
 
-  void add(std::string_view of, std::uint64_t growth) {
+  std::uint64_t total() const { return time + bytes; }
+  void add(const OriginText& work, std::uint64_t growth) {
     const std::uint64_t score = kBytesPerSample + growth;
+    time += kBytesPerSample;
     bytes += growth;
-    total += score;
-    if (of == object) {
+    if (work.view().object == origin.view().object) {
       lead += score;
     } else if (lead > score) {
       lead -= score;
     } else {
       lead = score - lead;
-      object = of;
+      origin = work;
     }
   }
 };
 
-void sample_work(const std::atomic<bool>& stopping,
-                 const std::function<bool(const std::string&)>& ignores,
-                 const std::function<void(const WorkProfile&)>& changed) {
-  constexpr std::uint64_t kPeakStep = 1U << 20U;
-  const UniqueFd statm(::open("/proc/self/statm", O_RDONLY | O_CLOEXEC));
-  std::map<std::string, NamespaceScore> scores;
-  std::uint64_t peak = anonymous_memory(statm), highest = kMinSuspectScore;
-  unsigned samples = 0;
-  for (WorkProfile profile, reported; !stopping; std::this_thread::sleep_for(kWorkSampleInterval)) {
-    if (samples++ % kSamplesPerKillCount == 0) profile.oom_kills = oom_kills_since_boot();
-    const std::uint64_t growth = std::max<std::uint64_t>(anonymous_memory(statm), peak) - peak;
-    peak += growth;
-    profile.peak_bytes = peak / kPeakStep * kPeakStep;
-    const std::vector<std::string> running = work_in_progress();
-    for (std::string_view object : running) {
-      const std::string ns(next_token(object, ' '));
-      if (ignores(ns)) continue;
-      NamespaceScore& score = scores[ns];
-      score.add(object, growth / running.size());
-      if (score.total < highest) continue;
-      highest = score.total;
-      profile.ns = ns;
-      profile.object = score.object;
-      profile.ns_bytes = score.bytes / kPeakStep * kPeakStep;
+// The origins with the most work. A new one replaces that with the least.
+class OriginScores {
+ public:
+  void add(const OriginText& work, std::uint64_t growth) {
+    auto score = std::ranges::find_if(
+        scores_, [&](const OriginScore& known) { return known.origin.has_origin_of(work); });
+    if (score == scores_.end()) {
+      score = std::ranges::min_element(scores_, {}, &OriginScore::total);
+      *score = {work};
     }
-    if (profile != reported) changed(reported = profile);
+    score->add(work, growth);
+  }
+  // Hours of ordinary work must not outweigh the seconds that exhaust the memory.
+  void decay() {
+    for (OriginScore& score : scores_) {
+      score.time /= 2;
+      score.lead = std::min(score.lead, score.total());
+    }
+  }
+  void forget_memory() {
+    for (OriginScore& score : scores_) score.bytes = 0;
+    decay();
+  }
+  OriginScore busiest() const {
+    const OriginScore& most = *std::ranges::max_element(scores_, {}, &OriginScore::total);
+    return most.total() >= kMinSuspectScore ? most : OriginScore();
+  }
+
+ private:
+  std::array<OriginScore, 64> scores_;
+};
+
+void sample_work(const std::atomic<bool>& stopping,
+                 const std::function<bool(const WorkOrigin&)>& ignores,
+                 const std::function<void(const WorkProfile&)>& changed) {
+  const auto rounded = [](std::uint64_t bytes) { return bytes >> 20U << 20U; };
+  const auto fields = [](const WorkProfile& p) {
+    return std::tie(p.oom_kills, p.peak_bytes, p.busiest.ns, p.busiest.object, p.busiest_bytes);
+  };
+  const UniqueFd statm(::open("/proc/self/statm", O_RDONLY | O_CLOEXEC));
+  OriginScores scores;
+  std::array<OriginText, 32> threads;
+  OriginText reported_origin;
+  std::uint64_t peak = anonymous_memory(statm), samples = 0;
+  for (WorkProfile profile, reported; !stopping; std::this_thread::sleep_for(kWorkSampleInterval)) {
+    if (samples % kSamplesPerKillCount == 0) profile.oom_kills = oom_kills_since_boot();
+    if (++samples % kSamplesPerDecay == 0) scores.decay();
+    const std::uint64_t used = anonymous_memory(statm);
+    if (used < peak / 4 * 3) {
+      peak = used;
+      scores.forget_memory();
+    }
+    const std::uint64_t growth = std::max(used, peak) - peak;
+    peak += growth;
+    const std::span<OriginText> running = work_in_progress(threads);
+    for (OriginText& work : running) {
+      work.object_size = make_printable({work.object.data(), work.object_size}).size();
+      if (!ignores(work.view())) scores.add(work, growth / running.size());
+    }
+    const OriginScore busiest = scores.busiest();
+    profile = {profile.oom_kills, rounded(peak), busiest.origin.view(), rounded(busiest.bytes)};
+    if (fields(profile) == fields(reported)) continue;
+    reported_origin = busiest.origin;
+    reported = profile;
+    reported.busiest = reported_origin.view();
+    changed(reported);
   }
 }
 
@@ -109,12 +161,20 @@ std::atomic<bool> work_is_sampled = false;  // NOLINT
 void publish_work(const Activity::View* work) noexcept {
   static thread_local PublishedWork own;
   const ThreadLock lock(own.mutex);
-  own.size = 0;
-  if (work == nullptr || work->ns.empty()) return;
-  const char* end =
-      fmt::format_to_n(own.text, sizeof own.text, "{} {} {}", work->ns, work->resource, work->name)
-          .out;
-  own.size = static_cast<std::size_t>(end - own.text);
+  OriginText& text = own.text;
+  text.object_size = 0;
+  if (work == nullptr || (work->ns.empty() && work->operation != kRequestOperation)) return;
+  text.ns_size = work->ns.copy(text.ns.data(), text.ns.size());
+  const auto written =
+      fmt::format_to_n(text.object.data(), text.object.size(), "{} {}", work->resource, work->name);
+  text.object_size = std::min(written.size, text.object.size());
+}
+
+std::string_view make_printable(std::span<char> text) noexcept {
+  text = text.first(std::min(text.size(), kMaxPrintable));
+  std::ranges::replace_if(
+      text, [](char c) { return c < ' ' || c > '~' || c == '"' || c == '\\'; }, '?');
+  return {text.data(), text.size()};
 }
 
 std::size_t anonymous_memory(const UniqueFd& statm) {
@@ -128,14 +188,19 @@ std::size_t anonymous_memory(const UniqueFd& statm) {
 }
 
 std::int64_t oom_kills_since_boot() {
-  const std::string text = files::read_or_empty("/proc/vmstat");
-  for (std::string_view line : split(text, '\n')) {
+  char buffer[16U << 10U];
+  std::size_t size = 0;
+  const UniqueFd file(::open("/proc/vmstat", O_RDONLY | O_CLOEXEC));
+  for (ssize_t n = 0; (n = ::read(file.get(), buffer + size, sizeof buffer - size)) > 0;)
+    size += static_cast<std::size_t>(n);
+  for (std::string_view text(buffer, size); !text.empty();) {
+    std::string_view line = next_token(text, '\n');
     if (next_token(line, ' ') == "oom_kill") return parse_integer(line).value_or(0);
   }
   return 0;
 }
 
-WorkSampler::WorkSampler(std::function<bool(const std::string&)> ignores,
+WorkSampler::WorkSampler(std::function<bool(const WorkOrigin&)> ignores,
                          std::function<void(const WorkProfile&)> changed) {
   work_is_sampled = true;
   sigset_t all, previous;

@@ -91,7 +91,7 @@ class RequestMessage final : public BeastParser<true> {
     request.method = http::parse_method(std_view(method));
     request.method_name = std_view(method);
     request.target = std_view(target);
-    request.minor_version = version - 10;
+    request.version = version == 10 ? Version::http1_0 : Version::http1_1;
   }
 
   void on_field_impl(beast::field /*field*/, string_view name, string_view value,
@@ -110,7 +110,7 @@ class RequestMessage final : public BeastParser<true> {
     if (!ec) check_host(ec);
     if (ec) return;
     if (auto bad = split_target(request)) return reject(bad->status, std::move(bad->message), ec);
-    if (request.minor_version > 0) {
+    if (request.version == Version::http1_1) {
       expects_continue = iequals(request.headers.get("Expect"), "100-continue");
     }
     const bool has_body = chunked() || content_length().value_or(0) > 0;
@@ -123,7 +123,7 @@ class RequestMessage final : public BeastParser<true> {
   void check_framing(ErrorCode& ec) {
     const auto codings = request.headers.all("Transfer-Encoding");
     if (codings.empty()) return;
-    if (codings.size() > 1 || request.minor_version == 0) {
+    if (codings.size() > 1 || request.version == Version::http1_0) {
       return reject(400, "the request has more than one Transfer-Encoding, or has it in HTTP/1.0",
                     ec);
     }
@@ -134,7 +134,7 @@ class RequestMessage final : public BeastParser<true> {
 
   void check_host(ErrorCode& ec) {
     const std::size_t hosts = request.headers.all("Host").size();
-    if (hosts > 1 || (hosts == 0 && request.minor_version > 0)) {
+    if (hosts > 1 || (hosts == 0 && request.version == Version::http1_1)) {
       reject(400, "the request must have one Host header", ec);
     }
   }

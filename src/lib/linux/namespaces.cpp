@@ -67,7 +67,10 @@ std::vector<MountEntry> parse_mountinfo(std::string_view text) {
     entry.parent = parse_integer<int>(fields[1]).value_or(0);
     entry.root = unescape(fields[3]);
     entry.mount_point = unescape(fields[4]);
-    for (std::size_t i = 6; i < dash; ++i) entry.shared |= fields[i].starts_with("shared:");
+    for (std::size_t i = 6; i < dash; ++i) {
+      entry.shared |= fields[i].starts_with("shared:");
+      entry.slave |= fields[i].starts_with("master:");
+    }
     entry.type = std::string(fields[dash + 1]);
     if (dash + 2 < fields.size()) entry.source = unescape(fields[dash + 2]);
     if (dash + 3 < fields.size()) entry.super_options = std::string(fields[dash + 3]);

@@ -223,6 +223,7 @@ class Agent {
   Task<Result<void>> start_worker() {
     client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
     exits_.defer_join("the connection to the cluster", tasks_);
+    supervision_.begin_run();
     supervision_.start(tasks_, client, true);
     while (supervision_.is_api_only()) co_await clock_.sleep_for(1h);  // until run() ends this
     if (offline_client_) {

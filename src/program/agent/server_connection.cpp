@@ -3,6 +3,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/renewal.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
@@ -29,7 +30,8 @@ ServerConnection::ServerConnection(Env env, OffsetClock& clock, const daemon::No
       token_(std::move(token)),
       server_(servers.front()),
       servers_(env, clock, servers, options.data_dir + "/servers"),
-      changed_(env.executor) {}
+      changed_(env.executor),
+      servers_changed_(env.executor) {}
 
 Task<Result<void>> ServerConnection::open() {
   constexpr Duration kRetry = 2s;
@@ -48,7 +50,6 @@ Task<Result<void>> ServerConnection::open() {
 
 void ServerConnection::start(TaskGroup& group, netlink::Ranges pod_cidrs,
                              std::function<void()> identity_changed) {
-  group_ = &group;
   pod_cidrs_ = std::move(pod_cidrs);
   identity_changed_ = std::move(identity_changed);
   write_files();
@@ -56,13 +57,16 @@ void ServerConnection::start(TaskGroup& group, netlink::Ranges pod_cidrs,
             [this](TaskGroup& tasks) { tasks.spawn("certificates", rotate_certificates()); });
   ServerList::Callbacks callbacks;
   callbacks.server_changed = [this] { switch_server(); };
-  callbacks.list_changed = [this] { open_tunnels(); };
+  callbacks.list_changed = [this] { servers_changed_.notify_all(); };
   callbacks.clock_stepped = [this] { changed_.notify_all(); };
   callbacks.ca_changed = [this](const std::string& ca_pem) { set_trusted_ca(ca_pem); };
   supervise(env_, "server-list", group, [this, callbacks](TaskGroup& tasks) {
     tasks.spawn("servers", servers_.follow(identity_.ca_pem, client_.get(), callbacks));
   });
-  open_tunnels();
+  supervise(env_, "tunnels", group, [this](TaskGroup& tasks) {
+    tunnels_.clear();
+    tasks.spawn("tunnels", open_tunnels(&tasks));
+  });
 }
 
 // Returns the identity in the data directory, after renewing it if necessary and possible. Only a
@@ -125,19 +129,38 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
 }
 
 // Each server opens connections of its own to kubelets.
-void ServerConnection::open_tunnels() {
+Task<void> ServerConnection::open_tunnels(TaskGroup* group) {
   joining::TunnelOptions o;
   o.kubelet_host = options_.local_address();
   o.kubelet_port = options_.kubelet_port;
   o.pods = pod_cidrs_;
-  for (const std::string& server : servers_.all()) {
-    auto& tunnel = tunnels_[server];
-    if (tunnel) continue;
-    o.server = server;
-    tunnel = std::make_unique<joining::TunnelClient>(env_, o, identity_.access(server).tls);
-    supervise(env_, "tunnel " + server, *group_,
-              [client = tunnel.get()](TaskGroup& group) { client->start(group); });
+  for (;;) {
+    for (const std::string& server : servers_.all()) {
+      if (tunnels_.contains(server)) continue;
+      o.server = server;
+      tunnels_[server] =
+          std::make_shared<joining::TunnelClient>(env_, o, identity_.access(server).tls);
+      group->spawn("tunnel " + server, keep_tunnel(group->executor(), server));
+    }
+    co_await servers_changed_.wait();
   }
+}
+
+// A former server may only be unready for a moment, which must not end the streams in its tunnel.
+Task<void> ServerConnection::keep_tunnel(Executor executor, std::string server) {
+  const std::shared_ptr<joining::TunnelClient> tunnel = tunnels_.at(server);
+  TaskGroup connections(executor);
+  std::exception_ptr stopped;
+  try {
+    tunnel->start(connections);
+    while (contains(servers_.all_and_former(), server)) co_await servers_changed_.wait();
+  } catch (...) {
+    stopped = std::current_exception();
+  }
+  tunnels_.erase(server);
+  co_await ignore_cancellation();
+  co_await connections.cancel_and_join();
+  if (stopped) std::rethrow_exception(stopped);
 }
 
 void ServerConnection::switch_server() {

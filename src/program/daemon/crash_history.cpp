@@ -116,10 +116,13 @@ std::string CrashHistory::archive_latest(WallTime now) const {
   std::filesystem::rename(latest_report_path(), path, ec);
   if (ec) return latest_report_path();  // not counted, or each start would count it again
 
-  const CrashReport report = parse_crash_report(*text);
+  CrashReport report = parse_crash_report(*text);
   log::error("process", "the previous process crashed",
              {{"cause", report.cause}, {"report", path}});
   if (report.subject.operation.empty() || report.build_id != build_id()) return path;
+  // Nothing could be deleted to end a client's quarantine, so the crash loop pauses it instead.
+  if (report.subject.operation == kRequestOperation) return path;
+  if (report.subject.operation == kLoadOperation) report.subject.component = "apiserver";
   if (const Result<void> counted = count_crash(counts_path(), report.subject, now); !counted) {
     log::error("process", "failed to write the quarantine list", {{"error", counted.error()}});
   }

@@ -36,10 +36,12 @@ volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removi
 std::vector<std::string> load_faults(Supervisor* supervisor, const std::string& path) {
   auto lines = split_nonempty<std::string>(files::read_or_empty(path), "\n");
   supervisor->on_activity([lines](const Subject& subject) {
-    const std::string wanted = subject.component + ":" + subject.operation + ":" + subject.name;
+    const std::string wanted = subject.operation + ":" + subject.name;
     for (std::string_view line : lines) {
       const std::string_view fault = next_token(line, ':');
-      if (line == wanted) inject_fault(fault);
+      const std::string_view component = next_token(line, ':');
+      if (line == wanted && (component == subject.component || component == "*"))
+        inject_fault(fault);
     }
   });
   return lines;
@@ -70,12 +72,16 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
 
 }  // namespace
 
-void start_fault_injection(Supervisor* supervisor, TaskGroup& group) {
+void load_injected_faults(Supervisor* supervisor) {
   const char* path = std::getenv("SKIFF_TEST_FAULTS");
   if (path == nullptr) return;
   log::warn("process", "fault injection is enabled", {{"path", path}});
   load_faults(supervisor, path);
-  group.spawn("fault injection", inject_on_signal(supervisor, path));
+}
+
+void start_fault_injection(Supervisor* supervisor, TaskGroup& group) {
+  if (const char* path = std::getenv("SKIFF_TEST_FAULTS"))
+    group.spawn("fault injection", inject_on_signal(supervisor, path));
 }
 
 }  // namespace skiff::daemon

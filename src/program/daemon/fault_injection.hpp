@@ -4,7 +4,7 @@
 //   throw:COMPONENT                  on SIGUSR1, a task of the component throws
 //   FAULT:COMPONENT:OPERATION:NAME   whenever the component works on an object of that name, it
 //                                    does FAULT: exception, crash, overflow (the stack), spin,
-//                                    sleep or allocate (without end)
+//                                    sleep or allocate (without end). COMPONENT may be *.
 //   worker:FAULT                     on SIGUSR1, an offloaded step does FAULT
 //
 // The file is read at startup and on SIGUSR1.
@@ -14,7 +14,9 @@
 
 namespace skiff::daemon {
 
-// Call before the components start.
+// Call before the API server and the components start.
+void load_injected_faults(Supervisor* supervisor);
+// Handles SIGUSR1.
 void start_fault_injection(Supervisor* supervisor, TaskGroup& group);
 
 }  // namespace skiff::daemon

@@ -179,8 +179,10 @@ bool is_overwritten(const std::string& data_dir, const ProtectedFile& file, std:
   }
   if (file.format == pem) return bytes <= kMaxBytes || !has_intact_blocks(file, text, good);
   if (file.format == root_keys || file.format == digest) return bytes <= kMaxBytes;
-  // A user, or release 0.1.0, may change a digit of an address.
-  return bits == 1 || (bytes <= kMaxBytes && !may_be_edited(data_dir, file));
+  // A user, or release 0.1.0 after a rollback, may change a digit of an address by one bit.
+  const auto [now, before] = std::ranges::mismatch(text, good);
+  if (bits == 1 && !(is_digit(*now) && is_digit(*before))) return true;
+  return bytes <= kMaxBytes && !may_be_edited(data_dir, file);
 }
 
 bool is_expected(const std::string& data_dir, const ProtectedFile& file, std::string_view good) {

@@ -2,6 +2,7 @@
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
@@ -25,6 +26,7 @@ void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits
     if (ec) return;
     log::error("process", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
                {{"waiting_for", waits_for()}});
+    log::flush();
     std::_Exit(1);
   });
 }

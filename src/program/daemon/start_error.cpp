@@ -9,6 +9,7 @@
 #include <csignal>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -33,6 +34,7 @@ void report_start(const std::string& data_dir, const Result<void>& outcome) {
     ::unlink(path.c_str());
     return;
   }
+  log::flush();
   print_err("skiff: {}\n", outcome.error().message);
   // Without root, the file is in the data directory, which a failed start must not create.
   if (!cmdutil::path_exists(data_dir) && ::geteuid() != 0) return;

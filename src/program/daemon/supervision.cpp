@@ -15,7 +15,6 @@ constexpr std::size_t kMaxQueuedIncidents = 100;
 constexpr std::size_t kMaxPublishedWarnings = 20;
 constexpr Duration kQuarantinePoll = 2s;
 constexpr Duration kCrashWarningPeriod = 1h;
-constexpr Duration kCrashLoopProbation = 10min;
 constexpr const char* kQuarantineAnnotation = "skiff.io/quarantine";
 
 std::optional<client::Ref> ref_of_subject(const Subject& subject) {
@@ -38,6 +37,18 @@ std::string describe_subject(const Subject& subject) {
   }
   return (ref ? qualified_resource(*ref) : "key") + " " +
          api::NamespacedName{subject.ns, subject.name}.to_string();
+}
+
+// The problem that `suspect` has, or is suspected of.
+std::string describe_suspect(const Suspect& suspect, const std::string& node, bool is_paused) {
+  if (suspect.ns.empty()) {
+    return fmt::format("requests ({}) are refused on {}: skiff died while it served them",
+                       suspect.object, node);
+  }
+  return fmt::format(
+      "namespace {} is {} on {}: skiff died while it worked on it{}", suspect.ns,
+      is_paused ? "paused" : "a suspect", node,
+      suspect.object.empty() ? "" : ", mostly on " + std::string(trim(suspect.object)));
 }
 
 }  // namespace
@@ -70,7 +81,7 @@ Supervision::Supervision(Env env, const std::string& data_dir, std::string node_
 void Supervision::start(TaskGroup& group, client::Client& client, bool annotate_node) {
   client_ = &client;
   events_ = std::make_unique<client::EventRecorder>(env(), client, "skiff", node_name_);
-  enter_crash_loop_state();
+  report_paused_namespaces();
   start_fault_injection(&supervisor_, group);
   supervise(env(), "incident-reporter", group, [this, annotate_node](TaskGroup& tasks) {
     events_->start(tasks);
@@ -85,20 +96,33 @@ void Supervision::stop_restarting() {
   if (loop_) loop_->end_run();
 }
 
-void Supervision::enter_crash_loop_state() {
+// Without a webhook or a policy, the API server would admit what that denies.
+bool Supervision::lacks_admission_object() const {
+  return std::ranges::any_of(supervisor_.quarantined(), [](const Subject& s) {
+    return s.operation == kLoadOperation && s.resource.starts_with("admissionregistration.k8s.io/");
+  });
+}
+
+void Supervision::begin_run() {
   std::optional<CrashReport> report;
   if (!crash_report_.empty()) report = parse_crash_report(files::read_or_empty(crash_report_));
-  const CrashLoopState& state = loop_.emplace(data_dir_, report).state();
+  const auto least =
+      lacks_admission_object() ? Restriction::administrators_only : Restriction::none;
+  const CrashLoopState& state = loop_.emplace(data_dir_, report, started_, least).state();
+  load_injected_faults(&supervisor_);
   if (!state.is_reduced()) return;
-  supervisor_.pause([paused = state.paused](const Activity::View& work) {
-    return std::ranges::count(paused, work.ns, &Suspect::ns) > 0 && is_pausable(work);
-  });
+  supervisor_.pause([state](const Activity::View& work) { return state.skips(work); });
   for (const auto& [problem, advice] : crash_loop_warnings()) {
     log::error("process", problem, {{"advice", advice}});
     warn_about_node("CrashLoop", problem);
   }
-  if (state.api_only) return;
+}
+
+void Supervision::report_paused_namespaces() {
+  if (is_api_only()) return;
+  const CrashLoopState& state = loop_->state();
   for (const Suspect& suspect : state.paused) {
+    if (suspect.ns.empty()) continue;
     api::Document<api::corev1::Namespace> ns;
     ns.edit().metadata().set_name(suspect.ns).set_namespace(suspect.ns);  // where the Event goes
     events_->event(ns.json(), "Warning", "NamespacePaused",
@@ -110,19 +134,30 @@ void Supervision::enter_crash_loop_state() {
 
 Task<void> Supervision::watch_crash_loop() {
   if (!loop_->state().is_reduced()) {
-    co_await env().clock->sleep_for(kCrashLoopProbation);
+    co_await env().clock->sleep_for(loop_->state().probation());
     co_return loop_->end_probation();
   }
   co_await race(env().clock->sleep_for(loop_->state().pause()), wait_suspects_deleted());
+  request_retry();
+}
+
+void Supervision::request_retry() {
   retry_due_ = true;
   retry_became_due_.notify_all();
 }
 
 Task<void> Supervision::wait_suspects_deleted() {
+  if (lacks_admission_object()) {
+    while (lacks_admission_object()) co_await env().clock->sleep_for(kQuarantinePoll);
+    co_return;
+  }
+  const std::vector<Suspect>& paused = loop_->state().paused;
+  if (std::ranges::count(paused, "", &Suspect::ns) > 0)  // a client cannot be deleted
+    co_return co_await env().clock->sleep_for(loop_->state().pause());
   for (bool deleted = false; !deleted;) {
     co_await env().clock->sleep_for(kQuarantinePoll);
-    deleted = !loop_->state().paused.empty();
-    for (const Suspect& suspect : loop_->state().paused) {
+    deleted = !paused.empty();
+    for (const Suspect& suspect : paused) {
       const auto ns = co_await client_->get(client::resources::kNamespaces.at("", suspect.ns));
       const bool is_agent = !ns && ns.error().code == Code::forbidden;
       if (is_agent) co_await env().clock->sleep_for(loop_->state().pause());
@@ -148,12 +183,19 @@ cmdutil::StatusWarnings Supervision::crash_loop_warnings() const {
                        "skiff died repeatedly; its pods keep running",
                    "delete large or new objects, or raise the memory limit" + retry});
   }
+  if (restriction() >= Restriction::administrators_only) {
+    out.push_back({node_name_ + " serves only administrators" +
+                       (restriction() == Restriction::no_extensions
+                            ? ", without custom resources, aggregated APIs, webhooks and policies"
+                            : ""),
+                   "delete what is named here or was created last, and stop new clients" + retry});
+  }
   for (const Suspect& suspect : loop_->state().paused) {
-    out.push_back(
-        {fmt::format("namespace {} is {} on {}: skiff died while it worked on it{}", suspect.ns,
-                     is_api_only() ? "a suspect" : "paused", node_name_,
-                     suspect.object.empty() ? "" : ", mostly on " + suspect.object),
-         "look for large or new objects in it, and delete them or the namespace" + retry});
+    out.push_back({describe_suspect(suspect, node_name_, !is_api_only()),
+                   (suspect.ns.empty()
+                        ? "stop the client that sends them, or remove its permissions"
+                        : "look for large or new objects in it, and delete them or the namespace") +
+                       retry});
   }
   return out;
 }
@@ -207,7 +249,9 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
     const auto is_cause = [&](const Subject& s) {
       return !s.name.empty() && whole_namespace(s) == subject;
     };
-    if (std::ranges::none_of(supervisor_.quarantined(), is_cause)) supervisor_.release(subject);
+    if (std::ranges::any_of(supervisor_.quarantined(), is_cause)) co_return;
+    supervisor_.release(subject);
+    if (subject.operation == kLoadOperation) request_retry();  // which loads the other objects
     co_return;
   }
   const auto object = co_await client_->get(*ref);
@@ -215,7 +259,8 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
   const bool gone =
       !object && (object.error().code == Code::not_found ||
                   (object.error().code == Code::forbidden && ref->resource == "pods"));
-  if (object ? (*object)->uid() == subject.uid : !gone) co_return;
+  const bool knows_uid = subject.operation != kLoadOperation;
+  if (object ? !knows_uid || (*object)->uid() == subject.uid : !gone) co_return;
   log::info("process", "quarantined object deleted", {{"object", describe_subject(subject)}});
   supervisor_.release(subject);
   const Result<void> written =
@@ -240,6 +285,8 @@ Task<bool> Supervision::publish_quarantine() {
 }
 
 Result<void> Supervision::check() const {
+  if (restriction() >= Restriction::administrators_only)
+    return unavailable("serving only administrators, because skiff died repeatedly");
   std::vector<std::string> names;
   for (const Supervisor::Failure& failure : supervisor_.failures()) {
     names.push_back(failure.component);
@@ -264,9 +311,13 @@ cmdutil::StatusWarnings Supervision::quarantine_warnings() const {
       // Nothing would stop the containers and confirm a graceful deletion.
       const bool force =
           subject.component == "kubelet" && ref->resource == "pods" && subject.operation != "sync";
+      // Its custom resources are not served, so nothing can delete them first.
+      const bool has_finalizer =
+          subject.operation == kLoadOperation && ref->resource == "customresourcedefinitions";
       advice = "skiff kubectl delete " + qualified_resource(*ref) + " " + subject.name +
                (subject.ns.empty() ? "" : " -n " + subject.ns) + (force ? " --force" : "") +
-               "; or " + advice;
+               (has_finalizer ? " --wait=false, and then remove its finalizers" : "") + "; or " +
+               advice;
     }
     out.push_back({describe_subject(subject) + " is quarantined: it crashed " + subject.component +
                        " on " + node_name_ + " repeatedly",

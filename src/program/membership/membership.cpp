@@ -128,7 +128,7 @@ Error with_recovery_advice(Error error, const daemon::NodeOptions& node) {
   const std::string& data_dir = node.data_dir;
   const bool member = path_exists(data_dir + "/server.json") ||
                       daemon::NodeRecord::read(data_dir).datastore == "raft";
-  if (member) {
+  if (member && !is_only_member(data_dir)) {
     error.message += "; if another server is intact, run skiff server remove " + node.node_name +
                      " there (or skiff server --cluster-reset, if the intact servers are no "
                      "majority), and rejoin this one (" +

@@ -3,9 +3,8 @@
 #include <algorithm>
 
 #include "skiff/api/record.hpp"
-#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/protected_files.hpp"
 #include "skiff/program/daemon/scrubber.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/shared_token.hpp"
@@ -22,10 +21,6 @@ constexpr Duration kRemovalTimeout = 15s;
 constexpr Duration kMaxTimeWithoutContact = 5s;
 // Longer than an election. A server must also start without a quorum, or with a full disk.
 constexpr Duration kVerificationWait = 3s;
-
-std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
-
-raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
 
 const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id id) {
   const auto found = std::ranges::find(records, fmt::to_string(id), &ServerRecord::id);
@@ -93,31 +88,6 @@ Task<void> find_replaced_members(Env env, raft::RaftLog* log, std::string cluste
 }
 
 }  // namespace
-
-static void json_fields(api::JsonFields& f, RaftMemberState& m) {
-  f("name", m.name);
-  f("joins", m.joined_existing);
-  f("joining", m.joining);
-  f("removed", m.removed);
-  std::string id = fmt::to_string(m.id);  // it may not fit an int64
-  f("id", id);
-  if (f.reading()) m.id = parse_id(id);
-}
-
-Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
-  const std::string path = membership_path(data_dir);
-  SKIFF_TRY(const std::string text, files::read(path));
-  auto m = api::parse_record<RaftMemberState>(text);
-  if (!m || m->id == 0 || m->name.empty()) {
-    return Error{Code::invalid, path + " is corrupt; restore it from a backup, or rejoin; " +
-                                    store::kRejoinAdvice};
-  }
-  return m;
-}
-
-Result<void> RaftMemberState::write(const std::string& data_dir) const {
-  return daemon::write_protected(membership_path(data_dir), api::record_json(*this) + "\n");
-}
 
 static void json_fields(api::JsonFields& f, ServerRecord& r) {
   f("name", r.name);
@@ -266,8 +236,10 @@ Task<void> RaftMembership::wait_until_verified() {
 }
 
 Task<Result<void>> RaftMembership::wait_for_state(store::Store* store) {
+  store_ = store;
   co_await wait_until_verified();
   if (record_removal()) co_return removal_error();
+  update_only_member();
   if (has_caught_up()) co_return Result<void>();
   log::info("membership", "waiting for the cluster's state");
   while (!record_removal()) {
@@ -292,9 +264,13 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o
   SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
   o.id = me_.id;
   o.address = node_.own_url();
+  me_.only_member = is_only_member(node_.data_dir);  // see confirm_only_member()
+  // After a salvage or a restore, the only member begins a new log.
+  const bool joins = me_.joined_existing && !me_.only_member;
   o.start = options_.cluster_reset ? raft::Start::reset
-            : me_.joined_existing  ? raft::Start::join
+            : joins                ? raft::Start::join
                                    : raft::Start::bootstrap;
+  o.only_member = me_.only_member;
   o.network = network_.get();
   o.entries = entries_.get();
   if (options_.election_timeout) {
@@ -316,7 +292,7 @@ void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
               find_replaced_members(env_, log_, permanent_id_, &replaced_members_));
   group.spawn("cluster: record", register_member());
   group.spawn("cluster: voter", become_voter());
-  group.spawn("cluster: removal", watch_removal(std::move(removed)));
+  group.spawn("cluster: members", watch_members(std::move(removed)));
   group.spawn("cluster: endpoints", reconcile_endpoints());
 }
 
@@ -384,8 +360,33 @@ bool RaftMembership::record_removal() {
   return true;
 }
 
-Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
-  while (!record_removal()) co_await log_->status_changed();
+Result<void> RaftMembership::record_only_member() {
+  if (log_ == nullptr || store_ == nullptr) return {};
+  const raft::RaftStatus status = log_->status();
+  RaftMemberState next = me_;
+  // A follower that catches up passes through earlier configurations.
+  next.only_member = admissions_ == 0 && status.servers.size() == 1 &&
+                     (me_.only_member || status.leader == me_.id);
+  const auto has_later_join = [this] {  // of a server that has left again
+    const auto page = store_->range(store::Range::prefix(kServerRecords));
+    return page && std::ranges::any_of(page->items, [this](const store::ItemPtr& item) {
+             return me_.is_later_join(*item);
+           });
+  };
+  if (next.only_member == me_.only_member && !(next.only_member && has_later_join())) return {};
+  next.only_member_at = next.only_member ? store_->revision() : 0;
+  SKIFF_CHECK(next.write(node_.data_dir));
+  me_ = std::move(next);
+  return {};
+}
+
+void RaftMembership::update_only_member() {
+  if (const Result<void> ok = record_only_member(); !ok)
+    log::warn("membership", "failed to record the membership", {{"error", ok.error()}});
+}
+
+Task<void> RaftMembership::watch_members(std::function<void()> removed) {
+  for (; !record_removal(); co_await log_->status_changed()) update_only_member();
   removed();
 }
 
@@ -459,6 +460,12 @@ Task<Result<void>> RaftMembership::admit(ServerRecord record) {
   if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
   SKIFF_CO_CHECK(co_await store.barrier());
   SKIFF_CO_CHECK(check_joining_server(record));
+  ++admissions_;
+  const ScopeExit end_admission([this] {
+    --admissions_;
+    update_only_member();
+  });
+  SKIFF_CO_CHECK(record_only_member());
   const auto existing = store.get(std::string(kServerRecords) + record.name);
   SKIFF_CO_TRY(const store::Revision claimed,
                co_await write_record(record, existing ? (*existing)->modified : 0));

@@ -13,6 +13,9 @@
 
 namespace skiff::membership {
 
+std::string membership_path(const std::string& data_dir);
+raft::Id parse_id(const std::string& text);  // 0 if it is none
+
 // DATA_DIR/server.json.
 struct RaftMemberState {
   std::string name;
@@ -20,6 +23,13 @@ struct RaftMemberState {
   bool joined_existing = false;  // joined a cluster rather than bootstrapping one
   bool joining = false;          // the join request is still unanswered
   bool removed = false;          // removed from the cluster; must not rejoin with this data
+  // For when the Raft log is damaged. Cleared before another server is added, because a member that
+  // wrongly continued alone would split the cluster.
+  bool only_member = false;
+  store::Revision only_member_at = 0;  // when it was; older records are those of former members
+
+  // Whether this is the record of another server, from after `only_member_at`.
+  bool is_later_join(const store::Item& item) const;
 
   // Fails with not_found for a standalone server's data directory.
   static Result<RaftMemberState> read(const std::string& data_dir);
@@ -78,9 +88,11 @@ class RaftMembership final : public ClusterMembership {
   Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);
   Task<Result<void>> try_remove(std::string name, std::optional<raft::Id>* id);
   bool record_removal();
+  Result<void> record_only_member();
+  void update_only_member();  // logs a failure
   Task<void> register_member();
   Task<void> become_voter();
-  Task<void> watch_removal(std::function<void()> removed);
+  Task<void> watch_members(std::function<void()> removed);
   Task<void> reconcile_endpoints();
   std::optional<raft::PeerStatus> find(raft::Id id) const;
 
@@ -88,7 +100,9 @@ class RaftMembership final : public ClusterMembership {
   daemon::NodeOptions node_;
   Options options_;
   RaftMemberState me_;
+  const store::Store* store_ = nullptr;  // set with wait_for_state(); valid while `log_` is
   bool first_start_ = false;
+  int admissions_ = 0;  // admit() calls in progress
   std::string permanent_id_;
   std::string kept_in_;  // the directory of the database that was replaced last
   std::vector<std::string> replaced_members_;  // see find_replaced_members()

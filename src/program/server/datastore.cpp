@@ -9,6 +9,7 @@
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
+#include "skiff/program/membership/only_member.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/format.hpp"
 #include "tls_options.hpp"
@@ -89,10 +90,22 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
     SKIFF_CO_CHECK(listen());
   }
   if (opened) opened = co_await open_store();
-  if (!opened && has_database() && !membership->shared()) opened = co_await recover(opened.error());
+  if (!opened && opened.error().reason == store::kDamagedDatabase && membership->shared() &&
+      recovers_alone()) {
+    // The recovery reads the same files, and reports a failure to do so.
+    const Result<bool> is_alone = membership::confirm_only_member(node_.data_dir);
+    if (is_alone && !*is_alone) opened = co_await open_store();
+  }
+  if (!opened && recovers_alone()) opened = co_await recover(opened.error());
+  if (lacks_only_database_) co_await disconnect();
   SKIFF_CO_CHECK(with_advice(opened));
   if (!https) SKIFF_CO_CHECK(listen());
   co_return Result<void>();
+}
+
+bool Datastore::recovers_alone() const {
+  if (!has_database() || options_.cluster_reset) return false;
+  return !membership->shared() || membership::is_only_member(node_.data_dir);
 }
 
 Task<Result<void>> Datastore::recover(Error failure) {

@@ -29,8 +29,8 @@ class Datastore {
   Task<void> disconnect();
   // Runs until it is cancelled, which must happen before the store is closed.
   Task<void> page_out_periodically();
-  // After open() has failed: whether the identity is loaded, the cause is a single server's
-  // database, and exiting would not help.
+  // After open() has failed: whether the identity is loaded, the cause is a database that no other
+  // server has, and exiting would not help.
   bool lacks_only_database() const { return lacks_only_database_; }
   bool has_database() const { return options_.uses_sqlite(); }
 
@@ -47,6 +47,7 @@ class Datastore {
   template <class T>
   Result<T> with_advice(Result<T> result) const;
   Task<Result<void>> open_store();
+  bool recovers_alone() const;
   Task<Result<void>> recover(Error failure);
   Result<void> listen();
   Task<void> close_store();

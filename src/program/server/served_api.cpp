@@ -66,10 +66,7 @@ Result<apiserver::TokenOptions> token_options_of(const ServerOptions& options,
       if (other.id() != out.signing_key.public_key().id()) out.older_keys.push_back(other);
     }
   }
-  out.issuer = options.certificates.provided.service_account_issuer;
-  if (out.issuer.empty()) {
-    out.issuer = "https://kubernetes.default.svc." + options.node.cluster.domain;
-  }
+  out.issuer = service_account_issuer_of(options);
   return out;
 }
 
@@ -143,6 +140,11 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
 }
 
 }  // namespace
+
+std::string service_account_issuer_of(const ServerOptions& options) {
+  const std::string& given = options.certificates.provided.service_account_issuer;
+  return given.empty() ? "https://kubernetes.default.svc." + options.node.cluster.domain : given;
+}
 
 Task<Result<ServedApi>> serve_api(ApiInputs in) {
   const ServerOptions& options = in.options;

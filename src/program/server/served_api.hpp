@@ -34,6 +34,9 @@ struct ApiInputs {
   std::function<Task<void>(cmdutil::StatusWarnings* warnings)> append_node_warnings;
 };
 
+// The URL in the tokens of ServiceAccounts.
+std::string service_account_issuer_of(const ServerOptions& options);
+
 // The API server does not report ready yet.
 Task<Result<ServedApi>> serve_api(ApiInputs in);
 

@@ -15,6 +15,7 @@
 #include "skiff/api/client/strand_client.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
@@ -183,7 +184,9 @@ class Server {
     daemon::exempt_cluster_from_proxy(node_, options_.membership.join.server);
     SKIFF_CO_CHECK(datastore_.read_own_keys());
     const Env api_env = component_env(env_, "apiserver");
-    SKIFF_CO_TRY(auto loaded, co_await apiserver::Access::make(api_env, options_.access.settings));
+    apiserver::AccessSettings settings = options_.access.settings;
+    settings.authentication.service_account_issuer = service_account_issuer_of(options_);
+    SKIFF_CO_TRY(auto loaded, co_await apiserver::Access::make(api_env, std::move(settings)));
     apiserver::Access& access = exits_.own(std::move(loaded));
     SKIFF_CO_CHECK(daemon::claim_data_dir(node_.data_dir));
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
@@ -193,7 +196,7 @@ class Server {
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
     if (options_.membership.cluster_reset) co_return Result<void>();
-    scope.only_copy &= scope.node && datastore_.database && !is_in_local_cluster(options_);
+    scope.only_copy &= scope.node && datastore_.has_database() && !is_in_local_cluster(options_);
     scrubber_ = &exits_.make<daemon::Scrubber>(env_, node_, Feature::Role::server, supervision_);
     add_datastore_files(*scrubber_, datastore_);
     exits_.defer_task("the scrubber", [this] { return scrubber_->finish(); });
@@ -204,13 +207,19 @@ class Server {
     SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(),
                                                        node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
+    supervision_.begin_run();
+    // As a task of a component, so that an Activity has an effect.
+    co_return co_await run_on(env_.executor, [&] { return serve(&access, &scope); });
+  }
+
+  Task<Result<void>> serve(apiserver::Access* access, const Feature::ServerScope* scope) {
     const auto node_warnings = [this](cmdutil::StatusWarnings* warnings) {
       scrubber_->append_warnings(*warnings);
       return call_on(node_strand_.env.executor, [this, warnings] {
         if (worker_) worker_->problems().append_unpublished(*warnings);
       });
     };
-    SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, access, scope, supervision_,
+    SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, *access, *scope, supervision_,
                                                           datastore_, exits_, node_warnings}));
     handle_signals(api);
     api.server.set_ready();
@@ -556,7 +565,11 @@ int run_server(ServerOptions options) {
   // Until it serves the API, a server may wait indefinitely for others, and has nothing to finish.
   // An interrupted reset, however, must not report success.
   if (!options.membership.cluster_reset) {
-    for (const int number : {SIGINT, SIGTERM}) std::signal(number, [](int) { ::_exit(0); });
+    const auto exit_now = [](int) {
+      log::flush();
+      ::_exit(0);
+    };
+    for (const int number : {SIGINT, SIGTERM}) std::signal(number, exit_now);
   }
   const Result<HostChoices> host = prepare_start(options);
   if (host) return daemon::run_process<Server>(options.node.data_dir, options, *host);

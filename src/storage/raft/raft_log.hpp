@@ -51,6 +51,10 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<std::vector<store::Record>>> state(store::Range range, store::Revision at,
                                                  std::size_t limit) override;
   store::Revision compacted() const override { return inner_.compacted(); }
+  store::Revision compacted_in(const store::Range& range) const override {
+    return inner_.compacted_in(range);
+  }
+  std::set<std::string> take_history_losers() override { return inner_.take_history_losers(); }
   Task<Result<void>> compact(store::Revision revision) override;
   Task<Result<void>> sync() override;
   Task<Result<void>> close() override;

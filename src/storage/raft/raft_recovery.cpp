@@ -52,14 +52,20 @@ Task<Result<void>> RaftLogImpl::recover_entries(Entries::Loaded* loaded) {
   const bool reset = options_.start == Start::reset;
   // The files keep the doubt until the next term is written, because a reset may still fail.
   Entries::Loaded intact = loaded->damage.empty() ? Entries::Loaded() : *loaded;
-  if (doubt && (reset || is_only_voter(options_.id, doubt->servers))) {
+  const bool alone = doubt && (doubt->servers.empty() ? options_.only_member
+                                                      : is_only_voter(options_.id, doubt->servers));
+  if (alone || (doubt && reset)) {
     if (lost && !reset) {
-      co_return Error{
-          Code::internal,
-          fmt::format("{}, and no other server has entries {} to {}; to continue without their "
-                      "writes, run skiff server --cluster-reset once",
+      const std::string which =
+          doubt->stored.index == kUnknown
+              ? "its last entries"
+              : fmt::format("entries {} to {}", last.index + 1, doubt->stored.index);
+      co_return make_error(
+          Code::internal, store::kDamagedDatabase,
+          fmt::format("{}, and no other server has {}; to continue without their writes, run skiff "
+                      "server --cluster-reset once",
                       loaded->damage.empty() ? "the Raft log is incomplete" : loaded->damage,
-                      last.index + 1, doubt->stored.index)};
+                      which));
     }
     if (lost) log::error("raft", "continuing without lost entries", {{"last_index", last.index}});
     doubt.reset();

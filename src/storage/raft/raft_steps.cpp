@@ -417,6 +417,17 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   Peer& peer = peers_[header.from];
   if (is_non_member(header.from, message->fields)) {
     const TimePoint now = env_.clock->now();
+    // Nobody else can have been elected, unless this server's files are a copy from before the
+    // cluster grew. Without an answer, that leader reports this server too.
+    if (core_.voters() == 1 && message->fields.type == SKIFF_APPEND &&
+        message->fields.term >= core_.term()) {
+      foreign_server_ = header.address;
+      foreign_until_ = now + kForeignServerTtl;
+      throttled_log_(header.address, "another server leads this cluster",
+                     {Code::conflict,
+                      std::string("is this data directory an old copy? ") + store::kRejoinAdvice});
+      return;
+    }
     if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
       peer.notified_non_member = now;
       std::string notice;

@@ -59,19 +59,29 @@ void BlockWriter::add(const RawRecord& record, std::int64_t position,
   put_bytes(rows_, record.author);
   put_bytes(rows_, record.attributes);
   put_bytes(rows_, record.value);
+  add_entry(record.key, record.revision, position, rows_.size() - offset);
+  superseded_time_ = std::max(superseded_time_, superseded_time);
+}
 
-  const auto mismatch =
-      std::mismatch(key_.begin(), key_.end(), record.key.begin(), record.key.end());
+bool BlockWriter::copy(const BlockEntry& entry, std::string_view rows) {
+  if (entry.offset > rows.size() || entry.size > rows.size() - entry.offset) return false;
+  rows_ += rows.substr(entry.offset, entry.size);
+  add_entry(entry.key, entry.revision, entry.position, entry.size);
+  return true;
+}
+
+void BlockWriter::add_entry(std::string_view key, Revision revision, std::int64_t position,
+                            std::size_t size) {
+  const auto mismatch = std::mismatch(key_.begin(), key_.end(), key.begin(), key.end());
   const auto prefix_length = static_cast<std::size_t>(mismatch.first - key_.begin());
   put_number(directory_, prefix_length);
-  put_bytes(directory_, record.key.substr(prefix_length));
-  put_signed(directory_, record.revision - revision_);
+  put_bytes(directory_, key.substr(prefix_length));
+  put_signed(directory_, revision - revision_);
   put_number(directory_, static_cast<std::uint64_t>(position - position_));
-  put_number(directory_, rows_.size() - offset);
-  key_ = record.key;
-  revision_ = record.revision;
+  put_number(directory_, size);
+  key_ = key;
+  revision_ = revision;
   position_ = position;
-  superseded_time_ = std::max(superseded_time_, superseded_time);
 }
 
 bool BlockDirectory::next() {
@@ -84,6 +94,7 @@ bool BlockDirectory::next() {
   entry_.offset += entry_.size;
   entry_.size = in.number();
   if (prefix_length > entry_.key.size()) in.fail();
+  directory_bytes_ = rest_.size() - in.rest().size();
   rest_ = in.rest();
   damaged_ = !in.ok();
   if (damaged_) return false;

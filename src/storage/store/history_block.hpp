@@ -26,11 +26,15 @@ struct RawRecord {
 // Returns the checksum of the record's other columns, as stored in the file.
 std::uint64_t checksum_of(const RawRecord& record);
 
+struct BlockEntry;
+
 class BlockWriter {
  public:
   // `position` (see BlockEntry) must not decrease. `superseded_time` is in Unix microseconds. The
   // last position and the latest time become the columns `ended` and `until`. Copies the bytes.
   void add(const RawRecord& record, std::int64_t position, std::int64_t superseded_time);
+  // Adds a version from the `rows` of another block, unchanged. False if they are too short.
+  bool copy(const BlockEntry& entry, std::string_view rows);
 
   bool empty() const noexcept { return rows_.empty(); }
   std::int64_t position() const noexcept { return position_; }                // of the last record
@@ -40,6 +44,8 @@ class BlockWriter {
   const std::string& rows() const noexcept { return rows_; }
 
  private:
+  void add_entry(std::string_view key, Revision revision, std::int64_t position, std::size_t size);
+
   std::string directory_;
   std::string rows_;
   std::string key_;  // of the last record
@@ -64,11 +70,14 @@ class BlockDirectory {
   // Returns false at the end, and on corrupt input, which also sets damaged().
   bool next();
   const BlockEntry& entry() const noexcept { return entry_; }
+  // What that version takes in the directory and the rows.
+  std::size_t entry_bytes() const noexcept { return directory_bytes_ + entry_.size; }
   bool damaged() const noexcept { return damaged_; }
 
  private:
   std::string_view rest_;
   BlockEntry entry_;
+  std::size_t directory_bytes_ = 0;
   bool damaged_ = false;
 };
 

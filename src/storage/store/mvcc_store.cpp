@@ -135,6 +135,7 @@ Result<void> MvccStore::check_readable(Revision at) const {
 }
 
 Result<ItemPtr> MvccStore::get(std::string_view key, Revision at) const {
+  check_owner(env_.executor);
   SKIFF_CHECK(check_readable(at));
   const Slot* slot = index_.find(key);
   ItemPtr item;
@@ -146,6 +147,7 @@ Result<ItemPtr> MvccStore::get(std::string_view key, Revision at) const {
 
 Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at,
                               Detail detail) const {
+  check_owner(env_.executor);
   SKIFF_CHECK(check_readable(at));
   Page page;
   page.revision = at == 0 ? revision_ : at;
@@ -171,6 +173,7 @@ Result<Page> MvccStore::range(const Range& range, std::size_t limit, Revision at
 }
 
 Task<Result<void>> MvccStore::read_back(std::span<const ItemPtr> items) const {
+  check_owner(env_.executor);
   co_await pager_.read_back(items);
   if (std::ranges::none_of(items, &Item::is_paged_out)) co_return Result<void>();
   co_return Error{Code::expired, "this server's state was replaced by another server's"};
@@ -281,6 +284,7 @@ ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
 Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
+  check_owner(env_.executor);
   if (log_->leader_role() == LeaderRole::follower && !closed_) return forward(std::move(ops));
   return commit_locally(std::move(ops));
 }
@@ -402,6 +406,7 @@ void MvccStore::finish(Batch& batch, std::optional<Error> error) {
 }
 
 void MvccStore::publish(const std::vector<Record>& records) {
+  check_owner(env_.executor);
   std::size_t published = 0;
   for (const Record& record : records) {
     if (record.item->modified <= revision_) continue;  // duplicate delivery
@@ -446,6 +451,7 @@ void MvccStore::update_metrics() {
 }
 
 Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
+  check_owner(env_.executor);
   if (closed_) return closed_error();
   const Range& range = options.range;
   if (!range.end.empty() && range.end <= range.begin) {
@@ -471,6 +477,7 @@ Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
 }
 
 Task<Result<void>> MvccStore::close() {
+  check_owner(env_.executor);
   if (closed_) co_return Result<void>();
   closed_ = true;
   wake_readers();

@@ -13,6 +13,7 @@
 #include "history.hpp"
 #include "index.hpp"
 #include "pager.hpp"
+#include "skiff/lib/base/owner_check.hpp"
 #include "skiff/storage/store/store.hpp"
 #include "skiff/storage/store/transaction.hpp"
 #include "watch_dispatcher.hpp"
@@ -50,26 +51,53 @@ class MvccStore final : public Store {
 
   Task<Result<void>> replay();
 
-  Revision revision() const override { return revision_; }
-  Revision compacted() const override { return std::min(window_, log_->compacted()); }
-  Revision window() const override { return window_; }
+  Revision revision() const override {
+    check_owner(env_.executor);
+    return revision_;
+  }
+  Revision compacted() const override {
+    check_owner(env_.executor);
+    return std::min(window_, log_->compacted());
+  }
+  Revision compacted_in(const Range& range) const override {
+    check_owner(env_.executor);
+    return std::min(window_, log_->compacted_in(range));
+  }
+  Task<std::vector<std::string>> history_losers() override;
+  Revision window() const override {
+    check_owner(env_.executor);
+    return window_;
+  }
   Task<Result<ItemPtr>> get_at(std::string key, Revision at) override;
   Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) override;
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                             std::size_t limit) override;
   Task<Result<Revision>> barrier() override;
-  LeaderRole leader_role() const override { return log_->leader_role(); }
-  bool may_lag() const override { return log_->may_lag(); }
+  LeaderRole leader_role() const override {
+    check_owner(env_.executor);
+    return log_->leader_role();
+  }
+  bool may_lag() const override {
+    check_owner(env_.executor);
+    return log_->may_lag();
+  }
   Task<void> leader_changed() override;
   Result<ItemPtr> get(std::string_view key, Revision at) const override;
   Result<Page> range(const Range& range, std::size_t limit, Revision at,
                      Detail detail) const override;
   Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
-  std::optional<Error> append_error() const override { return append_error_; }
+  std::optional<Error> append_error() const override {
+    check_owner(env_.executor);
+    return append_error_;
+  }
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
-  Task<void> page_out() override { return pager_.page_out(); }
+  Task<void> page_out() override {
+    check_owner(env_.executor);
+    return pager_.page_out();
+  }
   Task<void> page_in(Range range, std::size_t limit, Detail detail) const override {
+    check_owner(env_.executor);
     return pager_.page_in(std::move(range), limit, detail);
   }
   Task<Result<void>> read_back(std::span<const ItemPtr> items) const override;
@@ -173,6 +201,8 @@ class MvccStore final : public Store {
 
   Index index_;
   History history_;
+  std::set<std::string> history_losers_;
+  Signal history_lost_{env_.executor};
   mutable Pager pager_;
   std::shared_ptr<WatchDispatcher> dispatcher_;
   Revision revision_ = 1;

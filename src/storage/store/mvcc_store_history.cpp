@@ -19,8 +19,10 @@ constexpr std::size_t kRecordsPerLogRead = 8192;
 // --- Reads.
 
 Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
+  check_owner(env_.executor);
   if (at == 0 || at >= window_) co_return get(key, at);
-  if (at < compacted()) co_return too_old_error(at, compacted());
+  if (const Revision oldest = compacted_in(Range::key(key)); at < oldest)
+    co_return too_old_error(at, oldest);
   const auto records = co_await log_->state(Range::key(key), at, 1);
   if (!records) co_return records.error();
   if (records->empty()) co_return Error{Code::not_found, "\"" + key + "\" not found"};
@@ -28,8 +30,9 @@ Task<Result<ItemPtr>> MvccStore::get_at(std::string key, Revision at) {
 }
 
 Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision at) {
+  check_owner(env_.executor);
   if (at == 0 || at >= window_) co_return this->range(range, limit, at, Detail::whole);
-  if (at < compacted()) co_return too_old_error(at, compacted());
+  if (at < compacted_in(range)) co_return too_old_error(at, compacted_in(range));
   auto records = co_await log_->state(std::move(range), at, limit == 0 ? 0 : limit + 1);
   if (!records) co_return records.error();
   Page page;
@@ -49,8 +52,9 @@ bool MvccStore::window_covers(const Range& range, Revision after) const {
 // next step checks again.
 Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after, Revision until,
                                                      std::size_t limit) {
-  if (after < compacted() && !window_covers(range, after))
-    co_return too_old_error(after, compacted());
+  check_owner(env_.executor);
+  if (!window_covers(range, after) && after < compacted_in(range))
+    co_return too_old_error(after, compacted_in(range));
   if (until == 0 || until > revision_) until = revision_;
   std::vector<Record> out;
   Revision cursor = after;
@@ -237,12 +241,20 @@ void MvccStore::prepend_change(Change change) {
 // --- Compaction.
 
 Task<Result<void>> MvccStore::compact(Revision revision) {
+  check_owner(env_.executor);
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
   if (revision > revision_) co_return future_revision_error(revision);
   if (revision > window_) co_await trim(revision);
   update_metrics();
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
   co_return co_await log_->compact(revision);
+}
+
+Task<std::vector<std::string>> MvccStore::history_losers() {
+  check_owner(env_.executor);
+  while (history_losers_.empty()) co_await history_lost_.wait();
+  const std::set<std::string> losers = std::exchange(history_losers_, {});
+  co_return std::vector<std::string>(losers.begin(), losers.end());
 }
 
 Task<void> MvccStore::trim(Revision revision) {
@@ -285,6 +297,8 @@ void MvccStore::record_time() {
 
 void MvccStore::trim_when_due() {
   if (trimming_ || closed_) return;
+  history_losers_.merge(log_->take_history_losers());
+  if (!history_losers_.empty()) history_lost_.notify_all();
   record_time();
   Revision expired_revision = 0;
   if (options_.history > Duration::zero()) {

@@ -8,6 +8,7 @@
 namespace skiff::store {
 
 void MvccStore::deliver(Records records) {
+  check_owner(env_.executor);
   // Defer the records while older ones may still arrive, from replay() or from a pending append. A
   // delivery of that append's own records is not deferred.
   const bool after_append =
@@ -52,9 +53,13 @@ void MvccStore::on_leader_changed() {
   for (const auto& [revision, signal] : revision_waiters_) signal->notify_all();
 }
 
-Task<void> MvccStore::leader_changed() { co_await leader_signal_.wait(); }
+Task<void> MvccStore::leader_changed() {
+  check_owner(env_.executor);
+  co_await leader_signal_.wait();
+}
 
 void MvccStore::replace(Recovered at, std::vector<Record> state) {
+  check_owner(env_.executor);
   ++generation_;
   abandon_pending();
   if (at.revision < revision_) {
@@ -84,6 +89,7 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
 }
 
 Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> ops) {
+  check_owner(env_.executor);
   const auto results = co_await commit_locally(std::move(ops));
   std::vector<Result<Revision>> out;
   out.reserve(results.size());
@@ -160,6 +166,7 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
 }
 
 Task<Result<Revision>> MvccStore::barrier() {
+  check_owner(env_.executor);
   const auto barrier_revision = co_await log_->barrier();
   if (!barrier_revision) co_return barrier_revision.error();
   SKIFF_CO_CHECK(co_await wait_visible(*barrier_revision));

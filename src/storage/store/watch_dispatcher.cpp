@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/owner_check.hpp"
 
 namespace skiff::store {
 namespace {
@@ -169,6 +170,7 @@ void WatchDispatcher::leave(Watcher& watcher) {
 }
 
 void WatchDispatcher::remove(Watcher& watcher) {
+  check_owner(executor_);
   leave(watcher);
   --watchers_;
 }
@@ -291,6 +293,7 @@ void WatchDispatcher::catch_up(Watcher& watcher) {
 }
 
 Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
+  check_owner(executor_);
   if (watcher.end_error) return *watcher.end_error;
   if (watcher.pending.empty() && watcher.registration == Watcher::Registration::lagging &&
       !watcher.awaits_backfill) {
@@ -301,6 +304,7 @@ Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
 }
 
 Revision WatchDispatcher::progress(const Watcher& watcher) const {
+  check_owner(executor_);
   const bool behind = watcher.end_error || watcher.registration == Watcher::Registration::lagging;
   Revision reached = behind ? watcher.cursor : revision_;
   if (!watcher.pending.empty()) reached = watcher.pending.front().revision() - 1;

@@ -130,6 +130,27 @@ def test_tunnel_ends_when_the_node_is_reachable(cluster, boxes):
     wait_for("a direct connection", is_direct)
 
 
+@pytest.mark.full
+def test_tunnels_to_all_but_the_latest_former_servers_end(cluster, boxes):
+    def attempts(url):
+        return b.log().count(f"failed to open a tunnel to the server server={url} ")
+
+    a, b, _ = cluster
+    urls = [f"https://127.0.0.1:{port}" for port in range(1, 6)]
+    b.stop()
+    (b.data / "servers").write_text("\n".join(urls))
+    b.begin(*join_at(a), "--log-level", "debug")
+    wait_for("the current list", lambda: urls[-1] not in (b.data / "servers").read_text())
+    kept, ended = attempts(urls[0]), attempts(urls[-1])
+    # A tunnel has two connections, each of which may have one attempt in progress.
+    wait_for("further attempts", lambda: attempts(urls[0]) >= kept + 6, 120)
+    assert attempts(urls[-1]) <= ended + 2
+    b.stop()
+    (b.data / "servers").write_text(a.api.url)
+    b.begin(*join_at(a))
+    wait_exec(a.api, boxes["b"])
+
+
 def test_agents_reconnect_after_a_server_restart(cluster, server, boxes):
     server.kill()
     server.start()

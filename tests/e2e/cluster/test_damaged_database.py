@@ -2,11 +2,12 @@
 import json
 import os
 import re
+import shutil
 import time
 
 import pytest
 
-from clusters import MAPS, Cluster, wait_for_status
+from clusters import FEW_ELECTIONS, MAPS, Cluster, join_at, new_token, status_of, wait_for_status
 from common import run, wait_for
 from manifests import BUSYBOX, busybox_pod, manifest
 from node_state import reset_as_by_reboot
@@ -120,8 +121,9 @@ def take_snapshot(server):
 
 
 @pytest.mark.full
-def test_snapshots_are_taken_by_default_and_only_after_changes(server):
-    server.start()
+@pytest.mark.parametrize("flags", [[], ["--cluster-init"]], ids=["single", "member"])
+def test_snapshots_are_taken_by_default_and_only_after_changes(server, flags):
+    server.start(*flags)
     server.api.create(manifest("Secret", "private", data={"a": "PLAINTEXTSECRET0"}))
     (first,) = wait_for("the first snapshot", lambda: list(server.data.glob("snapshots/*.snapshot")), 120)
     assert (first.stat().st_mode & 0o777, first.parent.stat().st_mode & 0o777) == (0o600, 0o700)
@@ -216,12 +218,174 @@ def test_salvage_lists_what_is_lost_and_nothing_is_collected(server):
     wait_for("the custom resource", lambda: api.attempt("GET", WIDGET_PATH + "/w").status == 200)
 
 
+def test_objects_that_name_a_lost_one_stay_until_it_is_really_deleted(server):
+    api, lost = server.start().api, {"annotations": {"a": "LOST-TEXT"}}
+    service = manifest("Service", "db", "v1", lost, spec={"ports": [{"port": 1}]})
+    account = manifest("ServiceAccount", "robot", "v1", lost)
+    token = {"annotations": {"kubernetes.io/service-account.name": "robot"}}
+    # The controller also examines such Endpoints at its start.
+    managed = {"labels": {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}}
+    subsets = [{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 1}]}]
+    api.create(service, account)
+    api.create(
+        manifest("Endpoints", "db", "v1", managed, subsets=subsets),
+        manifest("Secret", "token", "v1", token, type="kubernetes.io/service-account-token"),
+        manifest("Pod", "bound", spec={"nodeName": "gone", "containers": [{"name": "c", "image": "i"}]}),
+    )
+    first = api.wait("secret", "token", lambda secret: "token" in secret.get("data", {}))["data"]["token"]
+    wait_for("the mirrored slice", lambda: "192.0.2.1" in str(api.list("endpointslice")))
+    (mirrored,) = (one["metadata"]["name"] for one in api.list("endpointslice") if "192.0.2.1" in str(one))
+    server.stop()
+    damage(server, b"LOST-TEXT")
+    output = server.skiff("snapshot", "salvage").stdout
+    for line in (
+        "endpoints default/db: kept without its Service db",
+        f"default/{mirrored}: kept without its Service db",
+        "secrets default/token: kept without its ServiceAccount robot",
+        "pods default/bound: kept without its Node gone",
+    ):
+        assert line in output
+    server.start()
+    # The controllers have seen the others once they have deleted these.
+    api.create(
+        manifest("Endpoints", "garbage", "v1", managed),
+        manifest("Secret", "garbage", "v1", token, type="kubernetes.io/service-account-token"),
+    )
+    wait_for("the controllers", lambda: not api.find("endpoints", "garbage") and not api.find("secret", "garbage"))
+    dependents = ("endpoints", "db"), ("endpointslice", mirrored), ("secret", "token"), ("pod", "bound")
+    assert all("skiff.io/lost-dependency" in api.get(*one)["metadata"]["annotations"] for one in dependents)
+    api.create(service, account, manifest("Node", "gone"))
+    for dependent in dependents:
+        api.wait(*dependent, lambda one: "skiff.io/lost-dependency" not in one["metadata"].get("annotations", {}))
+    api.wait("secret", "token", lambda secret: secret["data"].get("token") not in (None, first))
+    api.delete("service", "db")
+    api.delete("serviceaccount", "robot")
+    wait_for("the deletions", lambda: not any(api.find(*one) for one in dependents[:3]))
+
+
+def test_the_only_member_repairs_what_it_can_at_its_start(server):
+    """Its Raft log has only what was written after the conversion."""
+    server.start("--cluster-init").api.create(manifest("ConfigMap", "logged", data={"a": "LOGGED-TEXT"}))
+    server.stop()
+    for text in b"EVENT-TEXT", b"LEASE-TEXT", b"LOGGED-TEXT":
+        damage(server, text)
+    check_reported(server.start(), "2 of its Events and Leases .*events default/e")
+    assert not server.api.find("event", "e") and not server.api.find("lease", "l")
+    server.restart()
+    check_intact(server)
+    assert server.api.get("configmap", "logged")["data"] == {"a": "LOGGED-TEXT"}
+
+
+@pytest.mark.full
+def test_the_salvage_of_the_only_member_has_the_writes_of_its_raft_log(server):
+    api = server.start("--cluster-init").api
+    api.create(manifest("Secret", "logged", stringData={"a": "b"}))
+    api.delete("secret", "kept")
+    server.kill()
+    damage(server, b"MAP-TEXT")
+    assert re.search("state.db is corrupt .* run: skiff snapshot salvage --data-dir", server.refused())
+    output = server.skiff("snapshot", "salvage").stdout
+    assert "configmaps default/kept: lost" in output and "may be missing" not in output
+    check_reported(server.start(), "salvaged")
+    assert api.get("secret", "logged")["data"] == {"a": "Yg=="} and not api.find("secret", "kept")
+    assert list(server.data.glob("damaged/1/raft/entries-*"))
+
+
+@pytest.mark.full
+def test_the_only_member_does_not_take_an_older_database_for_intact(server):
+    older = (server.data / "state.db").read_bytes()
+    server.start().api.create(manifest("ConfigMap", "later"))
+    server.restart("--cluster-init")
+    snapshot = take_snapshot(server)
+    server.stop()
+    (server.data / "state.db").write_bytes(older)
+    (server.data / "state.db-mark").unlink(missing_ok=True)
+    assert "older than the Raft log" in server.refused()
+    assert "may be missing" in server.skiff("snapshot", "salvage").stdout
+    server.start().api.delete("configmap", "later")  # the snapshot has filled in
+    server.stop()
+    server.skiff("snapshot", "restore", snapshot)
+    assert server.start().api.get("configmap", "later")
+
+
 @pytest.mark.full
 @pytest.mark.isolated
-def test_static_pods_run_without_the_database_and_other_pods_keep_their_data():
+def test_a_cluster_that_has_shrunk_to_one_member_is_salvaged_and_grows_again():
+    a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *FEW_ELECTIONS)
+    a.start("--cluster-init")
+    cluster.join(b)
+    a.api.create(manifest("ConfigMap", "kept"))
+
+    def has_schedule(server):
+        return bool(server.api.expect(200, "GET", "/skiff/v1/snapshots")["everySeconds"])
+
+    assert not has_schedule(a) and not has_schedule(b)
+    a.stop()
+    assert "high-availability cluster" in a.skiff("snapshot", "salvage", ok=False).stderr
+    a.start()
+    cluster.wait_for_voters(2)
+    b.skiff("server", "remove", "a")
+    wait_for("the default snapshots", lambda: has_schedule(b))
+    b.stop()
+    shutil.rmtree(b.data / "raft")
+    assert re.search("raft is missing, and no other server has .* skiff snapshot salvage", b.refused())
+    assert "may be missing" in b.skiff("snapshot", "salvage").stdout
+    c.start(*join_at(b.start(), new_token(b)))
+    assert c.api.get("configmap", "kept") and not has_schedule(b)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_member_does_not_recover_alone_by_an_outdated_record():
+    """Release 0.1.0 adds servers without updating server.json."""
+    a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *FEW_ELECTIONS)
+    snapshot = take_snapshot(a.start("--cluster-init"))
+    record = a.data / "server.json"
+    alone = record.read_text()
+    assert json.loads(alone)["onlyMember"]
+    cluster.join(b, c)
+    a.api.create(manifest("ConfigMap", "later"))
+    a.stop()
+
+    def check_refused(*command):
+        record.write_text(alone)
+        assert "high-availability cluster" in a.skiff("snapshot", *command, ok=False).stderr
+
+    check_refused("restore", snapshot)
+    shutil.rmtree(a.data / "raft")
+    check_refused("restore", snapshot)
+    check_refused("salvage")
+    record.write_text(alone)
+    a.start("--snapshot-auto-restore")
+    cluster.wait_for_voters()
+    assert a.api.get("configmap", "later") and "onlyMember" not in json.loads(record.read_text())
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_copy_from_before_the_cluster_grew_is_reported_on_both_sides(tmp_path):
+    a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *FEW_ELECTIONS)
+    a.start("--cluster-init").stop()
+    run("cp", "-a", a.data, tmp_path / "copy")
+    a.start()
+    cluster.join(b, c)
+    a.stop()
+    shutil.rmtree(a.data)
+    run("cp", "-a", tmp_path / "copy", a.data)
+    a.start()
+    wait_for_status(a, "as it was before a reset or restore")
+    wait_for("the unhealthy member", lambda: [s["name"] for s in status_of(b)["servers"] if not s["healthy"]] == ["a"])
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.parametrize("member", [False, True], ids=["single", "member"])
+def test_static_pods_run_without_the_database_and_other_pods_keep_their_data(member):
     server = Server().start_node()
     server.api.create(manifest("ConfigMap", "kept", data={"a": "MAP-TEXT"}))
     take_snapshot(server)
+    if member:
+        server.restart("--cluster-init")
     scratch = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
     script = "echo precious > /v/file; trap exit TERM; sleep 3600 & wait"
     server.api.create(busybox_pod("later", script, scratch, volumes=[{"name": "v", "emptyDir": {}}]))
@@ -256,8 +420,11 @@ def test_static_pods_run_without_the_database_and_other_pods_keep_their_data():
 
 @pytest.mark.full
 @pytest.mark.isolated
-def test_a_running_agent_keeps_the_data_of_what_a_salvage_has_lost():
-    server, agent = Cluster("--disable", "kubelet", servers="a", agents="b").start()
+@pytest.mark.parametrize("node", ["KEPT", "LOST"])
+def test_a_running_agent_keeps_the_data_of_what_a_salvage_has_lost(node):
+    server, agent = cluster = Cluster("--disable", "kubelet", "--snapshot-schedule", "0", servers="a", agents="b")
+    agent.flags += ["--node-label", f"a={node}-TEXT"]
+    cluster.start()
     agent.load(name=BUSYBOX, command=["sh"])
     api, uids = server.api, {}
     scratch = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
@@ -273,7 +440,8 @@ def test_a_running_agent_keeps_the_data_of_what_a_salvage_has_lost():
         api.sh(name, "echo precious > /v/file")
     server.stop()
     damage(server, b"LOST-TEXT")
-    assert "pods default/lost: lost" in server.skiff("snapshot", "salvage").stdout
+    output = server.skiff("snapshot", "salvage").stdout
+    assert "pods default/lost: lost" in output and ("nodes b: lost" in output) == (node == "LOST")
     server.start()
 
     def wait_for_removal(name):

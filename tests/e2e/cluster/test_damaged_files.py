@@ -14,12 +14,13 @@ import sandbox
 from age import PASSPHRASE
 from cluster_load import History
 from clusters import FEW_ELECTIONS, MAPS, Cluster, create_eventually, http_status, local_status, named, wait_for_kubelet
-from clusters import join_at, wait_for_status
+from clusters import BRIDGE_IP, join_at, wait_for_status
 from common import ROOT, metric_value, text_of, wait_for
 from images import Registry, busybox_rootfs, digest, entry, layer, link, preload
 from manifests import busybox_pod, manifest
 from nodes import Server
 from pods import start_pods, wait_output
+from s3_server import S3
 from x509 import NEW_KEY, new_certificate, openssl
 
 pytestmark = pytest.mark.isolated
@@ -261,16 +262,21 @@ def key_flags(options, server):
 
 
 def make_cluster(options, servers):
-    """Between them, the OPTIONS have each flag that the manual offers for the datastore and local snapshots."""
+    """Between them, the OPTIONS have each kind of datastore, encryption key and snapshot target that the manual offers.
+    The flags for the connection to etcd are left out: they do not change what is in the data directory."""
     datastore, flags = ("etcd", []) if options == "etcd" else ("raft", FEW_ELECTIONS)
     cluster = Cluster(*NO_NODE, *flags, servers=servers, datastore=datastore)
+    cluster.s3 = S3(cluster["a"].files, 9443, ip=BRIDGE_IP) if options == "key-file" else None
     for server in cluster:
         passphrase = "--snapshot-passphrase-file", server.write("passphrase", PASSPHRASE)
         auto_restore = "--snapshot-auto-restore", "--snapshot-dir", server.data / "snapshots"
         server.flags += key_flags(options, server) + {
             "relaxed": ["--durability", "relaxed", "--encrypt", "none", "--history", "0", *auto_restore],
             "key-file": ["--encrypt", "secrets,configmaps", "--history-bytes", "1Mi", *passphrase],
+            "cluster-init": ["--cluster-init"],
         }.get(options, [])
+        if cluster.s3:
+            server.flags += ["--snapshot-schedule", "6h", "--snapshot-s3", "s3://backups", *cluster.s3.flags]
     trust_another_ca(cluster["a"])
     return cluster
 
@@ -388,7 +394,14 @@ def damage_while_running(server, rng, rows):
     return damaged
 
 
-OPTIONS = "default", "relaxed", "key-file", "etcd"
+def check_uploads(cluster, server):
+    if cluster.s3:
+        before = set(cluster.s3.objects)
+        take_snapshot(server)
+        wait_for("the upload", lambda: set(cluster.s3.objects) - before)
+
+
+OPTIONS = "default", "relaxed", "key-file", "etcd", "cluster-init"
 
 
 @pytest.mark.parametrize("options", [OPTIONS[0], *map(full, OPTIONS[1:])])
@@ -409,6 +422,12 @@ def test_one_stopped_server(rng, options):
     check_served(server, token)
     if http_status(server, MAPS + "/later") != 200:
         assert re.search("later: lost|may be missing|changes since .* are lost", salvaged + str(reports(server)))
+    check_uploads(cluster, server)
+    if options == "cluster-init":  # after a clean stop, the database has all entries
+        server.stop()
+        damaged = Round(server, rng).damage_datastore("raft/*")
+        damaged.check(server.start())
+        check_served(server, token)
 
 
 @pytest.mark.full
@@ -420,10 +439,12 @@ def test_one_running_server(rng, options):
     if not cluster.etcd:
         take_snapshot(server)
     history.record([server, server])
-    damaged = damage_while_running(server, rng, [] if cluster.etcd else ["state.db", "snapshots/*"])
+    rows = {"etcd": [], "cluster-init": DATASTORE_ROWS}.get(options, ["state.db", "snapshots/*"])
+    damaged = damage_while_running(server, rng, rows)
     damaged.check(server)
     if not cluster.etcd:
-        wait_for_checks(server, ["state.db"])
+        wait_for_checks(server, ["state.db", "raft"] if options == "cluster-init" else ["state.db"])
+    check_uploads(cluster, server)
     create_eventually(server, MAPS, named("later"))
     server.kill()
     check_served(server.start(), token)
@@ -439,7 +460,7 @@ def check_recovered(cluster, token):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("options", OPTIONS)
+@pytest.mark.parametrize("options", OPTIONS[:-1])  # the first of three servers always has --cluster-init
 def test_three_servers(rng, options):
     """Two are damaged while they are stopped, one after the other, and then two at once while they run."""
     cluster, history = make_cluster(options, "abc"), History()

@@ -110,7 +110,7 @@ class TestAfterAnExceptionInEachComponent:
     def restarted(self, cluster):
         a, b = cluster
         throw_in_each_server_component(a)
-        fail_and_recover(b, [*AGENT_COMPONENTS, f"tunnel {a.api.url}"])
+        fail_and_recover(b, [*AGENT_COMPONENTS, "tunnels"])
 
     def test_restarted_components_work(self, cluster, server):
         deploy(server, "web")

@@ -22,6 +22,13 @@ struct Subject {
   bool operator==(const Subject&) const = default;
 };
 
+// A request to the API server. For an administrator, the resource is the verb, and the name is the
+// requested resource or path. For others they are kUserRequest and the user's name, and the
+// namespace is that of a ServiceAccount outside kube-system.
+inline constexpr std::string_view kRequestOperation = "request", kUserRequest = "user";
+// The API server adds a stored object to one of its caches, in whichever component needs it first.
+inline constexpr std::string_view kLoadOperation = "load";
+
 // Marks a scope of a task, which may span a co_await.
 class Activity {
  public:

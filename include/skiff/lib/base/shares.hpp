@@ -15,16 +15,10 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/task.hpp"
 
 namespace skiff {
-
-// Whether a tenant that has `held` of the `used` amount may take `amount` more, and never be asked
-// to return it: as much as it holds has to stay free, so those who hold less are served longer.
-constexpr bool leaves_room(std::uint64_t capacity, std::uint64_t used, std::uint64_t held,
-                           std::uint64_t amount) {
-  return used + held + amount <= capacity;
-}
 
 class Shares {
   struct Entry;
@@ -65,6 +59,11 @@ class Shares {
 
   Shares(std::size_t capacity, WhenLargest when_largest)
       : capacity_(capacity), when_largest_(when_largest) {}
+  // For tenants that are namespaces. What they hold appears in their accounts as `resource`.
+  Shares(std::size_t capacity, WhenLargest when_largest, std::string resource)
+      : capacity_(capacity),
+        when_largest_(when_largest),
+        account_(std::make_unique<AccountedResource>(std::move(resource))) {}
   Shares(const Shares&) = delete;
   Shares& operator=(const Shares&) = delete;
   ~Shares();  // leases may outlive it
@@ -93,6 +92,7 @@ class Shares {
 
   std::size_t capacity_;
   WhenLargest when_largest_;
+  std::unique_ptr<AccountedResource> account_;  // may be null
   std::size_t used_ = 0;
   Tenants tenants_;                                             // only those with leases
   std::set<std::pair<std::size_t, std::string_view>> ranking_;  // `held` and name of each

@@ -137,6 +137,8 @@ struct ConnectionInfo {
   bool in_process = false;  // see Server::connect_in_process(); no other field is set
 };
 
+enum class Version : std::uint8_t { http1_0, http1_1, http2 };
+
 struct Request {
   Method method = Method::get;
   std::string method_name;  // as sent
@@ -145,7 +147,7 @@ struct Request {
   Query query;
   Headers headers;
   std::string body;
-  int minor_version = 1;  // the x of HTTP/1.x
+  Version version = Version::http1_1;
   std::shared_ptr<const ConnectionInfo> connection;
 };
 

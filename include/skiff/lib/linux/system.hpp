@@ -108,6 +108,7 @@ struct MountEntry {
   std::string source;
   std::string super_options;
   bool shared = false;
+  bool slave = false;  // receives mounts from a peer group; it may be shared too
 };
 std::vector<MountEntry> parse_mountinfo(std::string_view text);
 

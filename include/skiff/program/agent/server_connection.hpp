@@ -34,7 +34,8 @@ class ServerConnection {
 
  private:
   Task<Result<NodeIdentity>> obtain_identity();
-  void open_tunnels();
+  Task<void> open_tunnels(TaskGroup* group);
+  Task<void> keep_tunnel(Executor executor, std::string server);
   void switch_server();
   void set_trusted_ca(const std::string& ca_pem);
   Task<void> rotate_certificates();
@@ -51,8 +52,8 @@ class ServerConnection {
   Signal changed_;  // the wall clock or the CA changed
   NodeIdentity identity_;
   std::unique_ptr<client::HttpClient> client_;
-  std::map<std::string, std::unique_ptr<joining::TunnelClient>> tunnels_;  // by server
-  TaskGroup* group_ = nullptr;
+  std::map<std::string, std::shared_ptr<joining::TunnelClient>> tunnels_;  // by server
+  Signal servers_changed_;
   netlink::Ranges pod_cidrs_;
   std::function<void()> identity_changed_;
 };

@@ -35,6 +35,8 @@ class ServerList {
 
   const std::string& current() const noexcept { return current_; }
   const std::vector<std::string>& all() const noexcept { return all_; }
+  // Also the few that have most recently left all() or are not ready.
+  std::vector<std::string> all_and_former() const;
 
   // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
   // public information (`request_ca`) and adopts its time. Fails with unauthorized if a server
@@ -47,7 +49,7 @@ class ServerList {
 
   struct Callbacks {
     std::function<void()> server_changed;  // current() changed
-    std::function<void()> list_changed;    // all() changed
+    std::function<void()> list_changed;    // all() or all_and_former() changed
     std::function<void()> clock_stepped;   // the wall clock jumped
     // The current server, verified with the previous CAs, trusts other ones now (CA rotation).
     std::function<void(const std::string& ca_pem)> ca_changed;
@@ -67,7 +69,6 @@ class ServerList {
   void sync_clock(const joining::ServerInfo& server_info);
   // `others` are members that are not ready.
   void merge(const std::vector<std::string>& listed, std::vector<std::string> others);
-  std::vector<std::string> all_and_former() const;
 
   Env env_;
   OffsetClock& clock_;

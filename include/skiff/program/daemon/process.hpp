@@ -6,6 +6,7 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/program.hpp"
@@ -35,8 +36,10 @@ int run_process(const std::string& data_dir, const auto&... arguments) {
     Node node(io, arguments...);
     const std::unique_ptr<Watchdog> watchdog = start_watchdog(data_dir);
     if (!watchdog) return 1;
+    log::start_queue();
     run_to_completion(io, node.run(&exit_code));
   }
+  log::flush();
   return exit_code == kRestartExitCode ? reexec() : exit_code;
 }
 

@@ -22,13 +22,15 @@ class Supervision {
   // Call when an orderly shutdown begins.
   void stop_restarting();
 
+  // From now on, a death counts towards a crash loop, and what such a loop has paused is skipped.
+  // Call with the data directory locked, before the API server or any component starts. Blocks.
+  void begin_run();
   // Starts to record Events, and to release quarantined objects once they are deleted. With
   // `annotate_node`, quarantined objects are listed in the Node's annotation skiff.io/quarantine.
-  // In a crash loop, pauses namespaces. Call with the data directory locked, before the components
-  // start. `client` outlives the tasks.
+  // Call after begin_run(). `client` outlives the tasks.
   void start(TaskGroup& group, client::Client& client, bool annotate_node);
   // Whether a crash loop forbids to start the node, the controllers and the scheduler.
-  bool is_api_only() const { return loop_ && loop_->state().api_only; }
+  bool is_api_only() const { return restriction() != Restriction::none; }
   // Returns only if something is paused, once the process is to restart and try everything again.
   Task<void> wait_for_retry();
 
@@ -37,7 +39,7 @@ class Supervision {
     enqueue({{}, std::move(reason), std::move(message)});
   }
 
-  // Fails with the names of the components that are not running.
+  // Fails with the names of the components that are not running, or if clients are refused.
   Result<void> check() const;
   // For `skiff status`.
   cmdutil::StatusWarnings warnings() const;
@@ -54,15 +56,18 @@ class Supervision {
   Task<void> release_if_deleted(Subject subject);
   Task<bool> publish_quarantine();
   cmdutil::StatusWarnings quarantine_warnings() const;
-  void enter_crash_loop_state();
+  Restriction restriction() const { return loop_ ? loop_->state().restriction : Restriction::none; }
+  bool lacks_admission_object() const;
+  void report_paused_namespaces();
   Task<void> watch_crash_loop();
+  void request_retry();
   Task<void> wait_suspects_deleted();
   cmdutil::StatusWarnings crash_loop_warnings() const;
 
   Supervisor supervisor_;
   std::string data_dir_;
   CrashHistory history_;
-  std::optional<CrashLoop> loop_;  // from start() on
+  std::optional<CrashLoop> loop_;  // from begin_run() on
   bool retry_due_ = false;
   Signal retry_became_due_;
   std::string node_name_;

@@ -75,8 +75,8 @@ class Feature {
     bool controllers = true;  // false: only those that upstream runs inside kube-apiserver
     // False: it calls no node, pod, webhook or aggregated API server, and marks none as failed.
     bool reaches_cluster = true;
-    // The state is meant to last, and only this server's database has it. False for a local
-    // cluster.
+    // The state is meant to last, and only this server's database has it, unless other Raft members
+    // do; see membership::is_only_member(). False for a local cluster.
     bool only_copy = true;
   };
 
@@ -123,9 +123,9 @@ class Feature {
                                        Controllers& /*controllers*/) const {
     return {};
   }
-  // Called if a single server's database is lost, or has damage that a start cannot repair. Returns
-  // whether the feature has put another in its place, which it reports with
-  // daemon::report_repair().
+  // Called if the database of a single server or of the only Raft member is lost, or has damage
+  // that a start cannot repair. Returns whether the feature has put another in its place, which it
+  // reports with daemon::report_repair().
   virtual Task<Result<bool>> replace_database(Env /*env*/, const daemon::NodeOptions* /*options*/,
                                               const membership::Encryption* /*encryption*/,
                                               std::string /*damage*/) {

@@ -114,6 +114,10 @@ class ClusterMembership {
 std::unique_ptr<ClusterMembership> make_membership(Env env, const daemon::NodeOptions& node,
                                                    const Options& options);
 
+// Whether the data directory belongs to the only member of a Raft cluster. No other server can
+// repair it, so it recovers like a single server. Blocks.
+bool is_only_member(const std::string& data_dir);
+
 // The keys of Events and Leases, which a server may lose.
 std::vector<store::Range> expendable_keys();
 

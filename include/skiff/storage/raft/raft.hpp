@@ -194,9 +194,10 @@ struct RaftOptions {
   Id id = 0;
   std::string address;
   Start start = Start::bootstrap;
-  std::unique_ptr<store::Log> inner;                  // for example SQLite with Durability::relaxed
-  Network* network = nullptr;                         // outlives the log
-  Entries* entries = nullptr;                         // outlives the log, which closes it
+  bool only_member = false;           // counts only if the entries have lost their configuration
+  std::unique_ptr<store::Log> inner;  // for example SQLite with Durability::relaxed
+  Network* network = nullptr;         // outlives the log
+  Entries* entries = nullptr;         // outlives the log, which closes it
   std::shared_ptr<const store::Encryptor> encryptor;  // encrypts values in entries and in transit
   // Why the inner log could not be opened, if it is damaged. `inner` is then a placeholder.
   std::optional<Error> inner_open_error;
@@ -278,6 +279,7 @@ struct RaftStatus {
 // If the inner log is damaged or older than the entries, replay() fails unless another voter
 // exists. Otherwise it yields an empty state, which must not be served, until a repair calls
 // replace(). The same holds for entries that were stored and are lost, except with Start::reset.
+// Both failures have the reason store::kDamagedDatabase.
 class RaftLog : public store::Log {
  public:
   virtual RaftStatus status() const = 0;

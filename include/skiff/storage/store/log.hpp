@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -103,11 +104,15 @@ class Log {
   virtual Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records);
   // Returns the oldest revision that the methods above can read. Thread-safe. compact(R) sets it to
   // R immediately, although disk space is freed later. Automatic retention (SqliteOptions) advances
-  // it after appends: when the versions superseded up to revision S exceed the age or size limit,
-  // they are dropped oldest first and it becomes S, never an intermediate value. It does not
+  // it after appends, to the revision that superseded the newest dropped version. It does not
   // advance without writes. A crash may revert a compact(), but never to a revision whose data is
   // gone.
   virtual Revision compacted() const = 0;
+  // The same for reads of `range` alone, and never later: the size limit spares small namespaces.
+  virtual Revision compacted_in(const Range& /*range*/) const { return compacted(); }
+  // The namespaces that have lost versions to the size limit since the last call. "" stands for the
+  // keys that have none.
+  virtual std::set<std::string> take_history_losers() { return {}; }
 
   // Records superseded at or before `revision` may be dropped from disk, in small steps between
   // appends. A log may defer this until the savings justify the writes.
@@ -164,7 +169,8 @@ struct SqliteOptions {
   // reach the disk, and a crash loses those of the last hour.
   Duration volatile_interval = std::chrono::minutes(61);
   // Retention of superseded versions on disk: dropped once older than `history` (0: age does not
-  // matter), and the oldest as soon as all together take more than `history_bytes` (0: no bound).
+  // matter). Once all together take more than `history_bytes` (0: no bound), the namespaces that
+  // hold the most lose their oldest.
   Duration history = std::chrono::hours(24);
   std::size_t history_bytes = 256U << 20U;
   // A paginated state read scans all current versions, so each scan collects this many keys (at

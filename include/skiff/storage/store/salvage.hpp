@@ -2,6 +2,8 @@
 // open them. See "Salvage" in docs/internals/store.md.
 #pragma once
 
+#include <optional>
+
 #include "skiff/storage/store/data_keys.hpp"
 
 namespace skiff::store {
@@ -24,8 +26,12 @@ struct Salvage {
 // store, decrypted, or empty; it fills in for lost records. Either file may be missing. Fails only
 // if a file cannot be opened, or `encryptor` lacks the root key.
 //
+// A caller that has all writes after some revision, and applies them to the result, passes that as
+// `needed`. The database must reach it, and damage to later rows does not count.
+//
 // Blocks, and writes nothing. No process may have the database open.
 Result<Salvage> salvage_database(const std::string& path, const Encryptor* encryptor,
-                                 const std::vector<Record>& snapshot);
+                                 const std::vector<Record>& snapshot,
+                                 std::optional<Revision> needed = {});
 
 }  // namespace skiff::store

@@ -116,6 +116,10 @@ class Store {
 
   virtual Revision revision() const = 0;   // newest durable revision
   virtual Revision compacted() const = 0;  // oldest revision that get_at and range_at can read
+  virtual Revision compacted_in(const Range& range) const = 0;  // the same for some keys only
+  // Waits until namespaces have lost history on this server for lack of space, and returns them.
+  // "" stands for the keys that have none. For one caller.
+  virtual Task<std::vector<std::string>> history_losers() = 0;
   // Oldest revision in memory: get, range and watch read from here on. Never below compacted().
   virtual Revision window() const = 0;
 
@@ -126,13 +130,13 @@ class Store {
                              Detail detail = Detail::whole) const = 0;
 
   // The same at any retained revision: from memory where possible, else from the log's history.
-  // expired when `at` is older than compacted().
+  // expired when `at` is older than compacted_in().
   virtual Task<Result<ItemPtr>> get_at(std::string key, Revision at) = 0;
   virtual Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) = 0;
   // Returns the oldest `limit` (0: all) records of `range` in (after, until], with author and time.
   // Records that share a revision are returned together, even beyond the limit.
-  // `until` 0 means the current revision. Fails with expired if `after` is older than compacted(),
-  // unless watch() could start there.
+  // `until` 0 means the current revision. Fails with expired if `after` is older than
+  // compacted_in(), unless watch() could start there.
   virtual Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                                     std::size_t limit) = 0;
 

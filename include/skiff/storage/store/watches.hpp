@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/lib/base/activity.hpp"
 #include "skiff/storage/store/store.hpp"
 
 namespace skiff::store {
@@ -21,12 +22,13 @@ class Mirror {
         options_{.range = Range::prefix(std::string(prefix)), .attribute = std::move(attribute)} {}
 
   // Calls `apply(item, erased)` for each change. At first, and if changes were missed, calls
-  // `clear()` and then `apply` for every item.
+  // `clear()` and then `apply` for every item. Leaves out the items that are quarantined, because
+  // loading them has crashed the process.
   template <class Clear, class Apply>
   void catch_up(Clear&& clear, Apply&& apply) {
     if (watch_) {
       if (const auto events = watch_->poll()) {
-        for (const Event& e : *events) apply(*e.item, e.type == Event::Type::erase);
+        for (const Event& e : *events) load(apply, *e.item, e.type == Event::Type::erase);
         return;
       }
     }
@@ -36,14 +38,22 @@ class Mirror {
     if (!page) return;
     for (const ItemPtr& item : page->items) {
       if (!options_.attribute || std::ranges::count(item->attributes, *options_.attribute) > 0)
-        apply(*item, false);
+        load(apply, *item, false);
     }
     options_.after = page->revision;
     if (auto watch = store_.watch(options_)) watch_ = std::move(*watch);
   }
 
  private:
+  template <class Apply>
+  void load(Apply& apply, const Item& item, bool erased) {
+    const Activity activity = begin_load(item.key);
+    if (!activity.quarantined()) apply(item, erased);
+  }
+  Activity begin_load(std::string_view key);
+
   Store& store_;
+  std::string loading_;  // the resource of that activity
   WatchOptions options_;
   std::unique_ptr<Watch> watch_;
 };

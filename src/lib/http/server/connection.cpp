@@ -221,7 +221,7 @@ Task<bool> Connection::open(Version* version) {
       memory.mark_authenticated();
       memory.set_tenant(connection_info->client_certificate->common_name);
     }
-    *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
+    *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1_1;
   } else if (core.options.h2c) {
     arm(core.options.limits.idle);
     char first[4] = {};

@@ -28,8 +28,6 @@ class Protocol {
   virtual void notify_eviction() {}
 };
 
-enum class Version : std::uint8_t { http1, http2 };
-
 class Connection {
  public:
   Connection(ServerCore& server, int fd);
@@ -39,7 +37,7 @@ class Connection {
 
   // Starts serving; when done, the connection is added to core.ended. The version is negotiated by
   // ALPN under TLS, and is `plaintext_version` otherwise.
-  void begin(Version plaintext_version = Version::http1);
+  void begin(Version plaintext_version = Version::http1_1);
   Task<void> join() { return tasks.join(); }
 
   void drain();

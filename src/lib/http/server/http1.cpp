@@ -153,7 +153,7 @@ Task<void> Http1::start_handler() {
   charge_input();
   handler_charge_.set(connection_.memory.handler_memory(request));
   method_ = request.method;
-  minor_version_ = request.minor_version;
+  version_ = request.version;
   accepts_gzip_ = accepts_gzip(request.headers);
   return connection_.handle(std::move(request), *this);
 }
@@ -240,7 +240,7 @@ Task<bool> Http1::finish_buffered() {
 
 std::string_view Http1::connection_header() const noexcept {
   if (!keep_alive_ || body_follows_ || core_.stopping) return "close";
-  return minor_version_ == 0 ? "keep-alive" : "";
+  return version_ == Version::http1_0 ? "keep-alive" : "";
 }
 
 Outgoing Http1::buffered_response(Response response) {

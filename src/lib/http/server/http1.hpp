@@ -75,7 +75,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   std::uint64_t exchange_number_ = 0;
   ResponseMode mode_ = ResponseMode::none;
   Method method_ = Method::get;
-  int minor_version_ = 1;
+  Version version_ = Version::http1_1;
   bool keep_alive_ = true;
   bool accepts_gzip_ = false;
   bool body_follows_ = false;  // the request body is still arriving

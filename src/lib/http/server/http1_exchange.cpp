@@ -83,7 +83,7 @@ Task<Result<void>> Http1::start(Response response) {
   SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
   mode_ = ResponseMode::streamed;
   no_write_timeout_ = response.no_write_timeout;
-  chunked_ = minor_version_ > 0 && !response.length;
+  chunked_ = version_ == Version::http1_1 && !response.length;
   // HTTP/1.0: the end of the connection ends the body.
   if (!chunked_ && !response.length) keep_alive_ = false;
   Framing framing;

@@ -257,6 +257,7 @@ Task<Result<void>> Http2Exchange::start(Response response) {
   SKIFF_ENSURE(mode_ == ResponseMode::none, "a response was already sent");
   mode_ = ResponseMode::streamed;
   no_write_timeout_ = response.no_write_timeout;
+  if (response.headers.has_token("Connection", "close")) http2_.go_away();
   if (closed_) co_return disconnected_error();
   body_ = Outgoing();
   // A streamed response to HEAD ends with its header.

@@ -56,6 +56,7 @@ void IncomingRequest::add_header(std::string_view name, std::string_view value) 
 
 void IncomingRequest::finish_header() {
   header_done_ = true;
+  request_.version = Version::http2;
   if (!cookies_.empty()) request_.headers.add("cookie", std::exchange(cookies_, {}));
   if (rejection_) return;
   if (!request_.headers.has("Host")) return reject(400, "the request must have one Host header");

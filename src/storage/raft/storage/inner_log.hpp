@@ -59,6 +59,10 @@ class InnerLog {
   using Handle = std::unique_ptr<store::Log, Release>;
   Handle use();
   store::Revision compacted() const { return log_->compacted(); }
+  store::Revision compacted_in(const store::Range& range) const {
+    return log_->compacted_in(range);
+  }
+  std::set<std::string> take_history_losers() { return log_->take_history_losers(); }
 
   void add(std::span<const store::Record> records);
   bool due() const;   // a flush is due

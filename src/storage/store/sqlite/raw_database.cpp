@@ -17,6 +17,7 @@ constexpr std::size_t kRecordColumns = 10;
 constexpr std::size_t kMarkColumns = 7;
 constexpr std::size_t kHistoryColumns = 6;
 constexpr std::size_t kDigestColumns = 5;
+constexpr std::size_t kFloorsColumns = 3;
 
 // A pointer map page has five bytes for each of the pages that follow it. The first is the role.
 constexpr PageNumber kPagesPerPointerMap = kPageSize / 5 + 1;
@@ -75,7 +76,8 @@ class DatabaseScanner {
     // Any column of a damaged row may be wrong, unless the digest covers the row.
     const bool complete =
         matches && newest_rows_found && durable <= newest_ && newest_damaged_ <= digest_->until;
-    return {complete, std::max(durable, newest_)};
+    return {complete, std::max(durable, newest_),
+            matches ? std::optional(digest_->until) : std::nullopt};
   }
 
  private:
@@ -151,7 +153,7 @@ class DatabaseScanner {
       digest_ = {cell.integer(1), cell.integer(2), static_cast<std::uint64_t>(cell.integer(3))};
       newest_ = std::max(newest_, cell.integer(4));
     } else {
-      return false;
+      return cell.columns == kFloorsColumns && cell.rowid == 1;
     }
     return true;
   }

@@ -18,7 +18,8 @@ struct RowVisitors {
 struct RawScan {
   // The visitor has seen every row of `records`, and the RowLinks of the damaged ones are right.
   bool complete = false;
-  Revision durable = 0;  // the newest revision of which there is a trace
+  Revision durable = 0;              // the newest revision of which there is a trace
+  std::optional<Revision> verified;  // the rows up to this one match the digest
 };
 
 // Either file may be missing.

@@ -45,12 +45,18 @@ bool SqliteFile::is_pinned(std::int64_t position, std::int64_t history_bytes) co
   return pinned_revision_ != 0 && position / 2 > pinned_revision_ && history_bytes <= limit;
 }
 
+HistoryFloors SqliteFile::floors() const {
+  HistoryFloors floors = floors_;
+  floors.raise(compaction_target_);
+  return floors;
+}
+
 bool SqliteFile::truncation_due() const noexcept { return vacuumed_pages_ >= kTruncatePages; }
 
 bool SqliteFile::compaction_due(WallTime now) const noexcept {
   if ((compacting_ && !truncation_due()) || tail_rows_ >= kRoundRows || tail_bytes_ >= kRoundBytes)
     return true;
-  if (compaction_target_ > metadata_.compacted && metadata_.history_bytes >= kDropThreshold)
+  if (compaction_target_ > floors_.common() && metadata_.history_bytes >= kDropThreshold)
     return true;
   // The slack batches expiry: once an hour with a day of retention, instead of on every commit.
   const auto slack = std::chrono::floor<WallTime::duration>(options_->history / 24);
@@ -95,12 +101,13 @@ int SqliteFile::archive_superseded(const TailRow& tail, Revision compacted, Wall
   return code;
 }
 
-int SqliteFile::insert_block(const BlockWriter& block) {
+int SqliteFile::insert_block(const BlockWriter& block, std::int64_t position,
+                             std::int64_t superseded_time) {
   const std::string& directory = block.directory();
-  const auto sum = checksum(directory, static_cast<std::uint64_t>(block.position()));
-  return insert_block({block.position(), static_cast<std::int64_t>(block.bytes()),
+  const auto sum = checksum(directory, static_cast<std::uint64_t>(position));
+  return insert_block({position, static_cast<std::int64_t>(block.bytes()),
                        static_cast<std::int64_t>(sum), directory, block.rows()},
-                      block.superseded_time());
+                      superseded_time);
 }
 
 int SqliteFile::insert_block(const StoredBlock& block, std::int64_t superseded_time) {
@@ -110,10 +117,9 @@ int SqliteFile::insert_block(const StoredBlock& block, std::int64_t superseded_t
   return insert_block_.run();
 }
 
-// Drops whole blocks, oldest first, that are compacted or exceed the size or age limit.
-int SqliteFile::trim(Metadata& metadata, WallTime now, bool& more) {
-  const auto bound = static_cast<std::int64_t>(options_->history_bytes);
-  if (bound != 0 && metadata.history_bytes > bound) trimming_ = true;
+// Drops whole blocks, oldest first, that are compacted or exceed the age limit. Once there are no
+// more of those, applies the size limit.
+int SqliteFile::trim(HistoryChange& change, WallTime now) {
   std::int64_t last = 0;
   std::int64_t dropped = 0;
   int code = SQLITE_ROW;
@@ -122,22 +128,35 @@ int SqliteFile::trim(Metadata& metadata, WallTime now, bool& more) {
   while ((code = trim_blocks_.step()) == SQLITE_ROW) {
     const std::int64_t position = trim_blocks_.integer(0);
     const WallTime superseded_time{std::chrono::microseconds(trim_blocks_.integer(1))};
-    if (metadata.history_bytes <= bound / 8 * 7) trimming_ = false;
-    if (is_pinned(position, metadata.history_bytes) && position / 2 > metadata.compacted) break;
-    if (position / 2 > metadata.compacted && !trimming_ && !past_retention(superseded_time, now)) {
+    const bool is_readable = position / 2 > change.floors.common();
+    if (is_readable && is_pinned(position, change.metadata.history_bytes)) break;
+    if (is_readable && !past_retention(superseded_time, now)) {
       oldest_block_time_ = superseded_time;
       break;
     }
     last = position;
-    metadata.compacted = std::max(metadata.compacted, position / 2);
-    metadata.history_bytes -= trim_blocks_.integer(2);
+    change.floors.raise(position / 2);
+    change.metadata.history_bytes -= trim_blocks_.integer(2);
     ++dropped;
   }
   trim_blocks_.reset();
   if (code != SQLITE_ROW && code != SQLITE_DONE) return code;
-  if (dropped < kTrimBlocks && !oldest_block_time_) trimming_ = false;  // nothing is left
-  more = more || dropped == kTrimBlocks;
-  return last == 0 ? SQLITE_OK : trim_.bind(1, last).run();
+  code = last == 0 ? SQLITE_OK : trim_.bind(1, last).run();
+  if (code != SQLITE_OK) return code;
+  if (dropped < kTrimBlocks) return share_history(change);
+  change.more = true;
+  return SQLITE_OK;
+}
+
+int SqliteFile::write_change(HistoryChange& change, bool dropped) {
+  change.metadata.compacted = change.floors.newest();
+  if (dropped || change.floors.common() != floors_.common()) {
+    if (before_compaction_) before_compaction_(change.floors);
+    if (const int code = write_floors(change.floors); code != SQLITE_OK) return code;
+  } else if (change.metadata.archived_revision == metadata_.archived_revision) {
+    return SQLITE_OK;
+  }
+  return write_metadata(change.metadata);
 }
 
 std::int64_t SqliteFile::page_lookups() {
@@ -174,32 +193,37 @@ Result<SqliteFile::RemainingWork> SqliteFile::compact_step(WallTime now) {
   const auto limit =
       static_cast<std::int64_t>(std::clamp(last_append_rows_ * 2, kStepRows, kMaxStepRows));
   std::vector<TailRow> tail;
-  bool more = false;
   int code = read_tail(limit, tail);
   if (code != SQLITE_OK) return error(code, "read");
-  Metadata metadata = metadata_;
-  metadata.compacted = std::max(metadata.compacted, compaction_target_);
+  HistoryChange change{metadata_, floors(), {}};
+  Metadata& metadata = change.metadata;
+  bool& more = change.more;
   BlockWriter block;
   const auto done = transaction([&] {
     std::size_t n = 0;
     for (; n < tail.size() && block.bytes() < kStepBytes; ++n) {
-      const int status = archive_superseded(tail[n], metadata.compacted, now, block);
+      const int status = archive_superseded(tail[n], change.floors.common(), now, block);
       if (status != SQLITE_OK) return status;
       metadata.archived_revision = tail[n].revision;
     }
     if (!tail_supersedes_) metadata.archived_revision = last_revision_;
     more = n < tail.size() || n == static_cast<std::size_t>(limit);
     if (!block.empty()) {
-      if (const int status = insert_block(block); status != SQLITE_OK) return status;
+      const int status = insert_block(block, block.position(), block.superseded_time());
+      if (status != SQLITE_OK) return status;
       metadata.history_bytes += static_cast<std::int64_t>(block.bytes());
     }
-    if (const int status = trim(metadata, now, more); status != SQLITE_OK) return status;
-    const bool same = metadata.compacted == metadata_.compacted &&
-                      metadata.archived_revision == metadata_.archived_revision;
-    return same ? SQLITE_OK : write_metadata(metadata);
+    const std::int64_t untrimmed = metadata.history_bytes;
+    if (const int status = trim(change, now); status != SQLITE_OK) return status;
+    return write_change(change, metadata.history_bytes != untrimmed || !change.losers.empty());
   });
-  if (!done) return done.error();
+  if (!done) {
+    sharing_.reset();
+    return done.error();
+  }
   metadata_ = metadata;
+  floors_ = std::move(change.floors);
+  history_losers_.merge(change.losers);
   RemainingWork remaining = more ? RemainingWork::versions : RemainingWork::nothing;
   if (!more) {
     tail_rows_ = 0;

@@ -145,8 +145,6 @@ int SqliteFile::insert_row(const RawRecord& row) {
 }
 
 int SqliteFile::write_metadata(const Metadata& metadata) {
-  if (before_compaction_ && metadata.compacted > compacted())
-    before_compaction_(metadata.compacted);
   write_metadata_.bind(1, metadata.compacted)
       .bind(2, metadata.reserved_revision)
       .bind(3, metadata.clean ? 1 : 0);

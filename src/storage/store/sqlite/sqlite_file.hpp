@@ -5,11 +5,14 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <unordered_map>
 #include <vector>
 
+#include "history_floors.hpp"
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/storage/store/data_keys.hpp"
 #include "skiff/storage/store/repair.hpp"
 #include "sqlite/sqlite_base.hpp"
@@ -73,9 +76,12 @@ class SqliteFile final : private Connection {
     compaction_target_ = std::max(compaction_target_, target);
   }
   Revision compacted() const noexcept { return std::max(metadata_.compacted, compaction_target_); }
-  // Sets a function that gets the compacted revision of a transaction before it commits, and so
-  // before another connection can miss the versions that it drops. The commit may still fail.
-  void before_compaction(std::function<void(Revision)> notify) {
+  HistoryFloors floors() const;  // compacted() is the newest of them
+  // The namespaces that have lost versions to the size limit since the last call.
+  std::set<std::string> take_history_losers() { return std::exchange(history_losers_, {}); }
+  // Sets a function that gets the floors of a transaction before it commits, and so before another
+  // connection can miss the versions that it drops. The commit may still fail.
+  void before_compaction(std::function<void(const HistoryFloors&)> notify) {
     before_compaction_ = std::move(notify);
   }
   // Pins `revision` for a reader: retention keeps it until the history reaches four times the
@@ -158,6 +164,21 @@ class SqliteFile final : private Connection {
     bool due = false;                // `stored` is no longer true
     bool has_table = false;
   };
+  // What a step of compaction does, applied when it commits.
+  struct HistoryChange {
+    Metadata metadata;
+    HistoryFloors floors;
+    std::set<std::string> losers;  // namespaces
+    bool more = false;             // another step is due
+  };
+  // A pass over the blocks of a history that exceeds its size. Amounts are in bytes.
+  struct SharingPass {
+    std::int64_t cursor = 0;  // the last block that was visited
+    std::int64_t counted_bytes = 0;
+    std::int64_t last_block = 0;  // that is not exempt
+    Holdings held, exempt;
+    std::optional<Holdings> losses;  // those still due; empty while it counts
+  };
 
   SqliteFile(std::shared_ptr<const SqliteOptions> options, std::shared_ptr<MeteredVfs> vfs,
              WriteMeter* meter);
@@ -211,9 +232,21 @@ class SqliteFile final : private Connection {
   int archive_superseded(const TailRow& tail, Revision compacted, WallTime now, BlockWriter& block);
   int archive_row(Revision revision, std::int64_t position, std::int64_t superseded_time,
                   Revision compacted, BlockWriter& block);
-  int insert_block(const BlockWriter& block);
+  int insert_block(const BlockWriter& block, std::int64_t position, std::int64_t superseded_time);
   int insert_block(const StoredBlock& block, std::int64_t superseded_time);
-  int trim(Metadata& metadata, WallTime now, bool& more);
+  int trim(HistoryChange& change, WallTime now);
+  int write_change(HistoryChange& change, bool dropped);
+
+  void load_floors();
+  int write_floors(const HistoryFloors& floors);
+  std::int64_t oldest_block(int& code);  // 0: none
+  int share_history(HistoryChange& change);
+  int read_directory_after(std::int64_t position, StoredBlock& block, std::string& directory);
+  void count_block(const StoredBlock& block, std::int64_t history_bytes);
+  int thin_block(const StoredBlock& block, HistoryChange& change, std::int64_t& work);
+  int rewrite_block(std::int64_t position, const std::vector<BlockEntry>& kept,
+                    HistoryChange& change);
+
   bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
   bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;
   int vacuum(RemainingWork& remaining);
@@ -223,22 +256,26 @@ class SqliteFile final : private Connection {
 
   Statement begin_, commit_, insert_, delete_, previous_of_, write_metadata_;
   Statement tail_, superseded_, insert_block_, trim_blocks_, trim_, page_count_, free_pages_;
+  Statement directory_after_;
 
   DurableRevisionFile durable_revision_;
-  WriteMeter* meter_;                                // may be null
-  std::function<void(Revision)> before_compaction_;  // may be empty
+  WriteMeter* meter_;                                            // may be null
+  std::function<void(const HistoryFloors&)> before_compaction_;  // may be empty
   Log::Recovered recovered_;
   DigestState digest_;
   EncryptorPtr encryptor_ = options_->encryptor;  // with the newest data keys in this file
   Revision newest_on_disk_ = 0;                   // when it was opened
   Revision last_revision_ = 0;                    // newest revision seen
   Metadata metadata_;                             // as it is on disk
+  HistoryFloors floors_;                          // the same; the newest is `metadata_.compacted`
+  std::optional<SharingPass> sharing_;
+  std::set<std::string> history_losers_;
+  AccountedResource account_{"history_bytes"};  // as of the last pass
   Revision compaction_target_ = 0;
   Revision pinned_revision_ = 0;  // 0: none
   bool synchronous_ = true;       // a commit waits for the disk
   bool refuses_writes_ = false;
   bool compacting_ = false;  // a round of steps is under way
-  bool trimming_ = false;    // history is over its bound and not yet well below
   std::optional<WallTime>
       oldest_block_time_;  // when the last version in the oldest block was superseded
   std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key

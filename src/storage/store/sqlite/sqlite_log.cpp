@@ -92,7 +92,7 @@ class SqliteLog final : public RepairableLog {
       auto job = [&] { return salvage(read, recovered.revision); };
       SKIFF_CO_TRY(auto state, co_await writer_thread_.run(job));
       for (Record& record : state) each(std::move(record));  // includes those read so far
-      recovered.compacted = compacted_;
+      recovered.compacted = compacted();
     }
     if (::access(fork_marker_.c_str(), F_OK) != 0) co_return recovered;
     const Record fork = make_fork_record(recovered.revision, env_.clock->wall());
@@ -125,16 +125,16 @@ class SqliteLog final : public RepairableLog {
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                             std::size_t limit) override {
     auto search = std::make_shared<SqliteReader::Search>();
-    search->range = std::move(range);
+    search->range = range;
     search->after = after;
     search->until = until;
     if (limit != 0) search->max_results = limit;
     std::vector<Record> all;
-    if (after < compacted_) co_return expired_error(after);
+    SKIFF_CO_CHECK(retention_.check(range, after));
     SKIFF_CO_CHECK(co_await run_search(search));
     search->truncate(limit);
     SKIFF_CO_CHECK(co_await fetch(search, 0, &all));
-    if (after < compacted_) co_return expired_error(after);
+    SKIFF_CO_CHECK(retention_.check(range, after));
     co_return all;
   }
   Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
@@ -156,13 +156,15 @@ class SqliteLog final : public RepairableLog {
     }
     co_return all;
   }
-  Revision compacted() const override { return compacted_; }
+  Revision compacted() const override { return retention_.newest(); }
+  Revision compacted_in(const Range& range) const override { return retention_.floor_of(range); }
+  std::set<std::string> take_history_losers() override { return retention_.take_losers(); }
 
   Task<Result<void>> replace(Recovered at, std::vector<Record> state) override {
     auto job = [this, at, state = std::move(state), wall = env_.clock->wall()] {
       now_ = wall;
       auto outcome = file_->replace(at, state);
-      compacted_ = file_->compacted();
+      retention_.set(file_->floors());
       if (outcome) run_maintenance();
       return outcome;
     };
@@ -177,7 +179,7 @@ class SqliteLog final : public RepairableLog {
     co_await writer_thread_.run([this, revision, wall = env_.clock->wall()] {
       now_ = wall;
       file_->set_compaction_target(revision);
-      compacted_ = file_->compacted();
+      retention_.set(file_->floors());
       ++compact_calls_;
     });
     // Background steps pause meanwhile, so that an append waits for at most one step.
@@ -262,9 +264,8 @@ class SqliteLog final : public RepairableLog {
     if (repair_options_) SKIFF_CHECK(file->open_descriptor());
     SKIFF_TRY(reader_, file->reader());
     file_ = std::move(file);
-    compacted_ = file_->compacted();
-    // Reads check `compacted_` when they end, to detect that their results are incomplete.
-    file_->before_compaction([this](Revision revision) { compacted_ = revision; });
+    retention_.set(file_->floors());
+    file_->before_compaction([this](const HistoryFloors& floors) { retention_.set(floors); });
     update_size_metric();
     return {};
   }
@@ -307,7 +308,8 @@ class SqliteLog final : public RepairableLog {
     if (Result<Repair> done = rewrite(revision, salvaged.state)) {
       repair_at_start_ = std::move(*done);
     } else {  // a full disk must not prevent the start
-      file_->set_compaction_target(compacted_ = revision);
+      file_->set_compaction_target(revision);
+      retention_.set(file_->floors());
       log::error("store", "starting without writes", {{"error", done.error()}});
     }
     return std::move(salvaged.state);
@@ -325,7 +327,7 @@ class SqliteLog final : public RepairableLog {
     run_and_wait(reader_thread_, [&] { outcome = replace_file(); });  // both threads are ours
     if (!outcome) return annotate(outcome.error(), repair_.damage);
     damaged_ = error_logged_ = false;
-    repair_.history_kept = compacted_ < revision;
+    repair_.history_kept = compacted() < revision;
     repair_.revision = revision;
     return std::exchange(repair_, {});
   }
@@ -347,11 +349,6 @@ class SqliteLog final : public RepairableLog {
       if (more || !records) co_await out->push(std::move(records));
     }
     out->close();
-  }
-
-  Error expired_error(Revision revision) const {
-    return {Code::expired, fmt::format("revision {} is too old: the oldest retained revision is {}",
-                                       revision, compacted_.load())};
   }
 
   using SearchPtr = std::shared_ptr<SqliteReader::Search>;
@@ -382,6 +379,7 @@ class SqliteLog final : public RepairableLog {
    public:
     PagedStateReader(SqliteLog& log, Range range, Revision at, std::size_t limit)
         : log_(log),
+          range_(range),
           rest_(std::move(range)),
           at_(at),
           max_results_(limit),
@@ -397,7 +395,7 @@ class SqliteLog final : public RepairableLog {
 
     Task<Result<std::vector<Record>>> next(std::size_t limit) override {
       std::vector<Record> all;
-      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
+      SKIFF_CO_CHECK(log_.retention_.check(range_, at_));
       while (!done_ && (limit == 0 || all.size() < limit)) {
         if (!search_) {
           search_ = std::make_shared<SqliteReader::Search>();
@@ -415,13 +413,13 @@ class SqliteLog final : public RepairableLog {
         search_.reset();
       }
       // Records compacted during the read may be missing.
-      if (at_ < log_.compacted_) co_return log_.expired_error(at_);
+      SKIFF_CO_CHECK(log_.retention_.check(range_, at_));
       co_return all;
     }
 
    private:
     SqliteLog& log_;
-    Range rest_;
+    Range range_, rest_;
     Revision at_;
     std::size_t max_results_;
     std::multiset<Revision>::iterator registration_;
@@ -452,7 +450,8 @@ class SqliteLog final : public RepairableLog {
     std::this_thread::yield();
     auto remaining = file_->compact_step(now_);
     note_if_damage(remaining);
-    compacted_ = file_->compacted();
+    retention_.set(file_->floors());
+    retention_.add_losers(file_->take_history_losers());
     checkpoint_when_due();
     return remaining;
   }
@@ -558,7 +557,7 @@ class SqliteLog final : public RepairableLog {
   bool checkpointing_ = false;
   bool error_logged_ = false;
   int passes_ = 0;
-  std::atomic<Revision> compacted_{0};             // any thread
+  Retention retention_;                            // any thread
   std::atomic<bool> damaged_{false};               // any thread
   std::atomic<bool> stopping_{false};              // any thread
   std::atomic<bool> reader_checkpointing_{false};  // any thread: running or queued

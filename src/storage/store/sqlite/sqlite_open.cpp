@@ -74,6 +74,7 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
   SKIFF_TRY(file->newest_on_disk_, file->load_metadata());
   SKIFF_CHECK(file->check_durable_revision(file->newest_on_disk_));
   SKIFF_CHECK(file->load_digest());
+  file->load_floors();
   return file;
 }
 
@@ -208,6 +209,9 @@ Result<void> SqliteFile::prepare() {
        " VALUES(?1, ?2, ?3, ?4, ?5, ?6)"},
       {&trim_blocks_, "SELECT ended, until, bytes FROM history ORDER BY ended LIMIT ?1"},
       {&trim_, "DELETE FROM history WHERE ended<=?1"},
+      {&directory_after_,
+       "SELECT ended, bytes, checksum, directory FROM history WHERE ended>?1"
+       " ORDER BY ended LIMIT 1"},
       {&page_count_, "PRAGMA page_count"},
       {&free_pages_, "PRAGMA freelist_count"},
   };

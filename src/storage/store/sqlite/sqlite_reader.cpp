@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/storage/store/checksum.hpp"
 
 namespace skiff::store {
@@ -27,7 +28,7 @@ Result<void> SqliteReader::open() {
        " ORDER BY revision LIMIT ?3"},
       {&blocks_,
        "SELECT ended, checksum, directory FROM history WHERE ended>?1 ORDER BY ended LIMIT 1"},
-      {&rows_, "SELECT rows FROM history WHERE ended=?1"},
+      {&rows_, "SELECT " SKIFF_BLOCK_COLUMNS " FROM history WHERE ended=?1"},
   };
   for (const auto& [statement, sql] : statements) {
     if (code == SQLITE_OK) code = statement->prepare(db_, sql);
@@ -117,7 +118,7 @@ Result<bool> SqliteReader::search_records(Search& search) {
 
 void SqliteReader::add_if_matching(Search& search, const BlockEntry& entry, std::int64_t block) {
   if (entry.revision > search.until || !search.range.contains(entry.key)) return;
-  const Search::RowLocation location{entry.revision, block, entry.offset, entry.size};
+  const Search::RowLocation location{entry.revision, block};
   if (!search.state) {
     if (entry.revision > search.after) search.found[entry.revision] = {entry.key, location};
   } else if (search.until < entry.position / 2) {
@@ -235,7 +236,7 @@ Result<void> SqliteReader::find_archived(std::int64_t position,
       const BlockEntry& entry = directory.entry();
       const auto it = missing.find(entry.revision);
       if (it == missing.end()) continue;
-      *it->second = {entry.revision, block.position, entry.offset, entry.size};
+      *it->second = {entry.revision, block.position};
       missing.erase(it);
     }
     position = block.position;
@@ -244,43 +245,35 @@ Result<void> SqliteReader::find_archived(std::int64_t position,
   return {};
 }
 
-Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& requests) {
-  std::vector<FetchRequest*> archived;
-  for (FetchRequest& request : requests) {
-    if (request.location.block != 0) archived.push_back(&request);
-  }
-  const auto by_location = [](const FetchRequest* request) {
-    return std::pair(request->location.block, request->location.offset);
-  };
-  std::sort(archived.begin(), archived.end(), [&](const FetchRequest* a, const FetchRequest* b) {
-    return by_location(a) < by_location(b);
-  });
-  std::int64_t block = 0;
-  int code = SQLITE_DONE;
-  Result<void> outcome;
-  for (FetchRequest* request : archived) {
-    if (request->location.block != block) {
-      rows_.reset();
-      block = request->location.block;
-      code = rows_.bind(1, block).step();
-      if (code != SQLITE_ROW && code != SQLITE_DONE) outcome = error(code, "read");
-    }
-    if (!outcome) break;
-    if (code == SQLITE_DONE) continue;  // trimmed meanwhile, which the log notices
+// The block may have been rewritten or dropped since the search. The log notices what is missing.
+Result<void> SqliteReader::fetch_block(std::int64_t position,
+                                       const std::map<Revision, FetchRequest*>& wanted) {
+  const ScopeExit reset([this] { rows_.reset(); });
+  const int code = rows_.bind(1, position).step();
+  if (code == SQLITE_DONE) return {};
+  if (code != SQLITE_ROW) return error(code, "read");
+  const StoredBlock block = stored_block(rows_);
+  if (!block.has_intact_directory())
+    return damaged("the directory of a block does not match its checksum");
+  for (BlockDirectory directory(block.directory); directory.next();) {
+    const auto request = wanted.find(directory.entry().revision);
+    if (request == wanted.end()) continue;
     RawRecord raw;
-    const BlockEntry entry{request->key, request->location.revision, 0, request->location.offset,
-                           request->location.size};
-    auto record = read_block_row(rows_.bytes(0), entry, raw)
-                      ? decode(raw)
-                      : Result<Record>(damaged("a block of superseded versions cannot be read"));
-    if (!record) {
-      outcome = record.error();
-      break;
-    }
-    request->record = std::move(*record);
+    if (!read_block_row(block.rows, directory.entry(), raw))
+      return damaged("a block of superseded versions cannot be read");
+    SKIFF_TRY(request->second->record, decode(raw));
   }
-  rows_.reset();
-  return outcome;
+  return {};
+}
+
+Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& requests) {
+  std::map<std::int64_t, std::map<Revision, FetchRequest*>> by_block;
+  for (FetchRequest& request : requests) {
+    const auto [revision, block] = request.location;
+    if (block != 0) by_block[block][revision] = &request;
+  }
+  for (const auto& [position, wanted] : by_block) SKIFF_CHECK(fetch_block(position, wanted));
+  return {};
 }
 
 Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t limit) {
@@ -294,7 +287,7 @@ Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> 
   for (const Record& record : records) {
     if (record.previous == 0) continue;
     if (requests.empty()) position = 2 * record.item->modified - 1;
-    requests.push_back({record.item->key, {record.previous, 0, 0, 0}, std::nullopt});
+    requests.push_back({record.item->key, {record.previous, 0}, std::nullopt});
   }
   return fetch_all(std::move(requests), position);
 }

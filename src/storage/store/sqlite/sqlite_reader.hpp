@@ -42,8 +42,6 @@ class SqliteReader final : private Connection {
     struct RowLocation {
       Revision revision = 0;  // 0: none; negative: a tombstone
       std::int64_t block = 0;
-      std::size_t offset = 0;
-      std::size_t size = 0;
     };
     std::map<std::string, RowLocation> newest;                      // state: by key
     std::map<Revision, std::pair<std::string, RowLocation>> found;  // history
@@ -79,6 +77,7 @@ class SqliteReader final : private Connection {
   Result<void> fetch_from_records(FetchRequest& request);
   Result<void> find_archived(std::int64_t position, std::vector<FetchRequest>& requests);
   Result<void> fetch_blocks(std::vector<FetchRequest>& requests);
+  Result<void> fetch_block(std::int64_t position, const std::map<Revision, FetchRequest*>& wanted);
   // Returns the first block after `position`, or one with position 0 if there is none. Its
   // directory is valid until the next call.
   struct Block {

@@ -20,12 +20,18 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Rec
       if (record.erase) continue;
       if (const int code = insert(record, 0); code != SQLITE_OK) return code;
     }
-    return write_metadata(metadata);
+    if (before_compaction_ && at.revision > floors_.common())
+      before_compaction_(HistoryFloors(std::max(at.revision, compacted())));
+    const int code = write_floors(HistoryFloors(at.revision));
+    return code == SQLITE_OK ? write_metadata(metadata) : code;
   };
   durable_revision_.remove();  // the new state may end before what was on disk until now
   SKIFF_CHECK(transaction(body));
   if (syncs_every_commit()) durable_revision_.write(at.revision);
   metadata_ = metadata;
+  floors_ = HistoryFloors(at.revision);
+  sharing_.reset();
+  account_.replace({});
   last_revision_ = at.revision;
   compaction_target_ = 0;
   oldest_block_time_.reset();

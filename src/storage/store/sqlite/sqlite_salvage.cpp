@@ -57,12 +57,16 @@ class Salvager {
   Salvager(const std::string& path, const Encryptor* encryptor)
       : path_(path), encryptor_(encryptor) {}
 
-  Result<Salvage> run(const std::vector<Record>& snapshot) {
+  Result<Salvage> run(const std::vector<Record>& snapshot, std::optional<Revision> needed) {
     const RowVisitors visitors{std::bind_front(&Salvager::add_record, this),
                                std::bind_front(&Salvager::add_superseded, this)};
     SKIFF_TRY(const RawScan scan, scan_database(path_, visitors));
     out_.revision = scan.durable;
-    out_.incomplete = !scan.complete;
+    out_.incomplete = !scan.complete || scan.durable < needed.value_or(0);
+    if (needed && scan.verified >= needed) {
+      out_.incomplete = false;
+      std::erase_if(damaged_, [&](const DamagedRecord& r) { return r.revision > scan.verified; });
+    }
     for (const Record& record : snapshot) {
       keys_[record.item->key].snapshot = &record;
       out_.revision = std::max(out_.revision, record.item->modified);
@@ -179,8 +183,9 @@ class Salvager {
 }  // namespace
 
 Result<Salvage> salvage_database(const std::string& path, const Encryptor* encryptor,
-                                 const std::vector<Record>& snapshot) {
-  return Salvager(path, encryptor).run(snapshot);
+                                 const std::vector<Record>& snapshot,
+                                 std::optional<Revision> needed) {
+  return Salvager(path, encryptor).run(snapshot, needed);
 }
 
 }  // namespace skiff::store

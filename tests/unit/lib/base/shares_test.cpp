@@ -117,4 +117,23 @@ TEST_CASE("shares: a tenant that waits with many requests does not hold up anoth
   CHECK(tasks.size() == 0);
 }
 
+TEST_CASE("the largest holders are cut to one level") {
+  const Holdings held{{"a", 100}, {"b", 60}, {"c", 10}};
+  CHECK(fair_losses(held, 0).empty());
+  CHECK(fair_losses(held, 40) == Holdings{{"a", 40}});
+  CHECK(fair_losses(held, 60) == Holdings{{"a", 50}, {"b", 10}});
+  CHECK(fair_losses(held, 60, {{"a", 90}}) == Holdings{{"a", 10}, {"b", 50}});
+  CHECK(fair_losses(held, 1000) == held);
+}
+
+TEST_CASE("the accounts add up what namespaces hold, for as long as they do") {
+  Shares one(10, Shares::WhenLargest::refuse, "things"),
+      other(10, Shares::WhenLargest::refuse, "things");
+  Leases leases = take(one, "a", 2, 3);
+  leases.push_back(other.acquire("a"));
+  CHECK(render_accounts().ends_with("_usage{namespace=\"a\",resource=\"things\"} 7\n"));
+  leases.clear();
+  CHECK(render_accounts().empty());
+}
+
 }  // namespace shares_test

@@ -5,6 +5,7 @@
 #include <latch>
 
 #include "skiff/lib/base/offload.hpp"
+#include "skiff/lib/base/owner_check.hpp"
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -42,6 +43,33 @@ TEST_CASE("a call on a strand returns its result or exception") {
     CHECK_FALSE(is_running_on(s.a.executor));
     Signal of_b(s.b.executor);
     CHECK_THROWS(co_await run_on(s.a.executor, of_b.wait()));
+  });
+}
+
+TEST_CASE("the owner check tells strands and threads apart") {
+  Strands s(GENERATE(0, 2));
+  BlockingPool pool(1);
+  const Executor loop = s.supervisor.env().executor;
+  const auto usable = [&] {
+    return fmt::format("{}{}{}", may_use_state_of(loop) ? "loop" : "",
+                       may_use_state_of(s.a.executor) ? "a" : "",
+                       may_use_state_of(s.b.executor) ? "b" : "");
+  };
+  std::string seen;
+  const auto look = [&] { seen = usable(); };
+  CHECK(usable() == "loopab");  // nothing runs yet
+  s.run([&]() -> Task<void> {
+    CHECK(usable() == "loop");
+    co_await call_on(component_env(s.supervisor.env(), "store").executor, look);
+    CHECK(seen == "loop");
+    co_await call_on(component_env(s.a, "part").executor, look);
+    CHECK(seen == "a");
+    const auto blocks = [&] { return pool.run(usable); };
+    seen = co_await run_on(s.b.executor, blocks);
+    CHECK(seen.empty());
+    seen = "unchanged";
+    std::thread(look).join();
+    CHECK(seen.empty());
   });
 }
 

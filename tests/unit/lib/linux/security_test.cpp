@@ -250,6 +250,8 @@ TEST_CASE("mountinfo") {
   CHECK(entries[1].super_options == "rw,data=ordered");
   CHECK(!entries[1].shared);
   CHECK(entries[2].type == "tmpfs");
+  CHECK((entries[2].slave && !entries[2].shared));
+  CHECK((!entries[0].slave && !entries[1].slave));
 }
 
 }  // namespace security_test

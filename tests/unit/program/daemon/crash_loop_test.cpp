@@ -15,7 +15,7 @@ std::string after(CrashLoopState& state, Death::Evidence evidence, const std::st
   state.add({evidence, {ns, ""}, true});
   std::string out;
   for (const Suspect& suspect : state.paused) out += suspect.ns;
-  return state.api_only ? "api" : out;
+  return state.restriction == Restriction::api_only ? "api" : out;
 }
 
 }  // namespace
@@ -38,7 +38,7 @@ TEST_CASE("crash loop: a namespace that was merely the busiest is named, but not
   for (int i = 0; i < 2; ++i) state.add({strong, {"a", ""}, false});
   CHECK_FALSE(state.is_reduced());
   state.add({strong, {"a", ""}, false});
-  CHECK(state.api_only);
+  CHECK(state.restriction == Restriction::api_only);
   CHECK(state.paused.size() == 1);
 }
 
@@ -64,10 +64,59 @@ TEST_CASE("crash loop: pauses grow up to an hour") {
 }
 
 TEST_CASE("crash loop: a pause leaves caches, deletions and the API's Service alone") {
-  CHECK(is_pausable({"rules", "v1/services", "default", "web"}));
-  CHECK_FALSE(is_pausable({"rules", "v1/services", "default", "kubernetes"}));
-  for (const char* operation : {"watch event", "indexing", "termination", "container exit"})
-    CHECK_FALSE(is_pausable({operation, "v1/pods", "a", "b"}));
+  const CrashLoopState state{.paused = {{"default", ""}, {"", "list pods"}}};
+  CHECK(state.skips({"rules", "v1/services", "default", "web"}));
+  CHECK_FALSE(state.skips({"rules", "v1/services", "default", "kubernetes"}));
+  CHECK_FALSE(state.skips({"rules", "v1/services", "other", "web"}));
+  CHECK_FALSE(state.skips({"reconcile", "v1/namespaces", "", "default"}));
+  for (const char* operation : {"watch event", "indexing", "termination", "container exit", "load"})
+    CHECK_FALSE(state.skips({operation, "v1/pods", "default", "b"}));
+}
+
+TEST_CASE("crash loop: only the requests of a suspect are refused") {
+  const CrashLoopState state{.paused = {{"team", ""}, {"", "user ?ve"}, {"", "list pods"}}};
+  CHECK(state.skips({kRequestOperation, kUserRequest, "team", "system:serviceaccount:team:a"}));
+  CHECK_FALSE(state.skips({kRequestOperation, kUserRequest, "b", "system:serviceaccount:b:a"}));
+  CHECK(state.skips({kRequestOperation, kUserRequest, "", "\"ve"}));
+  CHECK_FALSE(state.skips({kRequestOperation, kUserRequest, "", "bob"}));
+  CHECK(state.skips({kRequestOperation, "list", "", "pods"}));
+  CHECK_FALSE(state.skips({kRequestOperation, "delete", "", "pods"}));
+}
+
+TEST_CASE("crash loop: an API server that dies by itself refuses users, and then loads less") {
+  const Activity::View user{kRequestOperation, kUserRequest, "", "bob"},
+      admin{kRequestOperation, "delete", "", "pods"}, load{kLoadOperation, "g/v1/r", "", "a"};
+  CrashLoopState state;
+  for (int i = 0; i < 3; ++i) state.add({strong});
+  CHECK(state.restriction == Restriction::api_only);
+  CHECK_FALSE(state.skips(user));
+  state.add({strong});
+  CHECK(state.skips(user));
+  state.add({strong, {"", "list pods"}, true});
+  CHECK_FALSE(state.skips(load));
+  state.add({strong});
+  CHECK(state.skips(load));
+  CHECK_FALSE(state.skips(admin));
+}
+
+TEST_CASE("crash loop: the probation outlasts the processes that have died") {
+  const auto probation_after = [](Duration uptime) {
+    CrashLoopState state;
+    state.add({.uptime = uptime});
+    return state.probation();
+  };
+  CHECK(probation_after(1s) == 10min);
+  CHECK(probation_after(3h) == 6h);
+  CHECK(probation_after(25h) == 10min);
+}
+
+TEST_CASE("crash loop: rare deaths without a cause do not lengthen the pause") {
+  CrashLoopState state{.retries = 5};
+  state.add({strong, {"a", ""}, true, 1h});
+  state.add({strong, {}, false, 1min});
+  CHECK(state.pause() == 1h);
+  state.add({strong, {}, false, 1h});
+  CHECK(state.pause() == 2min);
 }
 
 }  // namespace crash_loop_test

@@ -6,6 +6,7 @@
 
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/encryption.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/daemon/scrubber.hpp"
@@ -71,6 +72,10 @@ TEST_CASE("protected files: each changed bit and each truncation is noticed") {
       for (const std::string& text : {flipped, intact.substr(0, std::min(i, intact.size() - 2))}) {
         CAPTURE(name, text);
         std::ofstream(node.path(name)) << text;
+        // Only the time tells another digit from an edit.
+        if (!std::string_view(name).starts_with("pki/") && is_digit(intact[i]) &&
+            is_digit(flipped[i]))
+          std::filesystem::last_write_time(node.path(name), std::chrono::file_clock::now() - 1h);
         REQUIRE(*read_protected(node.path(name)) == intact);
       }
     }
@@ -144,10 +149,13 @@ TEST_CASE("protected files: small edits stay") {
   node.scrub();
   first.pop_back();
   node.write("pki/ca-trust.crt", first);
-  node.write("servers", "https://10.0.0.2:6443\n");  // two bits
+  std::string servers;
+  SECTION("two bits") { servers = "https://10.0.0.2:6443\n"; }
+  SECTION("one bit") { servers = "https://10.0.0.3:6443\n"; }
+  node.write("servers", servers);
   node.start();
   CHECK(node.read("pki/ca-trust.crt") == first);
-  CHECK(node.read("servers") == "https://10.0.0.2:6443\n");
+  CHECK(node.read("servers") == servers);
 }
 
 TEST_CASE("protected files: a running agent's identity can be reset") {

@@ -11,7 +11,9 @@ namespace {
 // The log's promises against a model that keeps everything.
 class HistoryModel {
  public:
-  explicit HistoryModel(std::uint64_t seed) : random_(seed) {
+  // Each key is in one of `folders`, which may repeat.
+  HistoryModel(std::uint64_t seed, std::vector<std::string> folders)
+      : random_(seed), folders_(std::move(folders)) {
     loop_.threads = true;
     options_.path = directory_.file();
     options_.durability = Durability::relaxed;
@@ -41,7 +43,7 @@ class HistoryModel {
     for (std::uint64_t n = 1 + random_.below(30); n > 0; --n) {
       Record r;
       auto item = std::make_shared<Item>();
-      item->key = (random_.below(2) != 0 ? "/a/" : "/b/") + std::to_string(random_.below(8));
+      item->key = folders_[random_.below(folders_.size())] + std::to_string(random_.below(8));
       const auto it = newest_.find(item->key);
       if (it != newest_.end()) r.previous = it->second;
       r.erase = it != newest_.end() && random_.below(4) == 0;
@@ -65,11 +67,11 @@ class HistoryModel {
   void check_history(const Range& range, Revision after, Revision until, std::size_t limit) {
     INFO("history of [" << range.begin << ", " << range.end << ") in (" << after << ", " << until
                         << "], compacted " << log_->compacted());
-    const Revision before = log_->compacted();  // retention advances it
+    const Revision before = log_->compacted_in(range);  // retention advances it
     const auto got = loop_.run(log_->history(range, after, until, limit));
     if (!got) {
       CHECK(got.error().code == Code::expired);
-      REQUIRE(after < log_->compacted());
+      REQUIRE(after < log_->compacted_in(range));
       return;
     }
     REQUIRE(after >= before);
@@ -83,11 +85,11 @@ class HistoryModel {
   void check_state(const Range& range, Revision at, std::size_t limit) {
     INFO("state of [" << range.begin << ", " << range.end << ") at " << at << ", compacted "
                       << log_->compacted());
-    const Revision before = log_->compacted();  // retention advances it
+    const Revision before = log_->compacted_in(range);  // retention advances it
     const auto got = loop_.run(log_->state(range, at, limit));
     if (!got) {
       CHECK(got.error().code == Code::expired);
-      REQUIRE(at < log_->compacted());
+      REQUIRE(at < log_->compacted_in(range));
       return;
     }
     REQUIRE(at >= before);
@@ -106,7 +108,7 @@ class HistoryModel {
     for (bool more = true; more;) {
       auto page = loop_.run(reader->next(limit));
       if (!page) {
-        REQUIRE(at < log_->compacted());
+        REQUIRE(at < log_->compacted_in(range));
         return;
       }
       more = page->size() == limit;
@@ -170,6 +172,7 @@ class HistoryModel {
   Directory directory_;
   Loop loop_;
   SeededRandom random_;
+  std::vector<std::string> folders_;
   SqliteOptions options_;
   std::unique_ptr<Log> log_;
   std::map<Revision, Record> all_;
@@ -183,10 +186,11 @@ class HistoryModel {
 TEST_CASE("history is readable until it is compacted") {
   for (std::uint64_t seed = 1; seed <= 4; ++seed) {
     INFO("seed " << seed);
-    HistoryModel model(seed);
+    const std::string a = "/g/r/a/", b = "/g/r/b/", c = "/g/r/c/";
+    HistoryModel model(seed, seed % 2 == 0 ? std::vector{a, b} : std::vector{a, b, b, b, b, c, c});
     SeededRandom& random = model.random();
     const Range ranges[] = {
-        Range::prefix(""), Range::prefix("/a/"), Range::key("/b/3"), {"/a/5", "/b/2"}};
+        Range::prefix(""), Range::prefix(a), Range::key(b + "3"), {a + "5", b + "2"}};
     for (int step = 0; step < 120; ++step) {
       model.append();
       const auto back = static_cast<Revision>(random.below(600));
@@ -244,6 +248,50 @@ TEST_CASE("history is retained by age and size") {
     const Revision newest = machine.store->revision();
     CHECK(machine.loop.run(machine.log->state(Range::key("/a"), newest - 50, 0)).value().size() ==
           1);
+  }
+  machine.stop();
+}
+
+TEST_CASE("the largest namespace loses its history first") {
+  Directory directory;
+  Machine machine(directory.file());
+  machine.options.durability = Durability::relaxed;
+  machine.options.history_bytes = 1U << 20U;
+  REQUIRE(machine.start().has_value());
+  const std::string small = "/core/maps/small/m", large = "/core/maps/large/m";
+  const auto flood = [&](int rounds) {
+    for (int i = 0; i < rounds; ++i) {
+      std::vector<Op> some = ops(put(small, std::to_string(i)));
+      for (int n = 0; n < 9; ++n) some.push_back(put(large, std::string(2000, 'x')));
+      REQUIRE(machine.loop.run(machine.store->commit(std::move(some))).back().has_value());
+    }
+  };
+  const auto changes = [&](const std::string& key) {
+    const auto records = machine.loop.run(machine.log->history(Range::key(key), 1, 1 << 20, 0));
+    return records ? static_cast<int>(records->size()) : -1;
+  };
+  int rounds = 0;
+  for (; rounds < 300 || changes(large) >= 0; rounds += 20) flood(20);
+  CHECK(changes(small) == rounds);
+  flood(1);  // the store learns of losses at a commit
+  CHECK(machine.loop.run(machine.store->history_losers()) == std::vector<std::string>{"large"});
+  machine.stop();
+  CHECK(std::filesystem::file_size(directory.file()) < 6U << 20U);
+
+  SECTION("also after a restart") {
+    REQUIRE(machine.start().has_value());
+    CHECK(changes(small) == rounds + 1);
+    CHECK(changes(large) == -1);
+  }
+  SECTION("unless a release without shares has dropped blocks meanwhile") {
+    sqlite3* db = nullptr;
+    REQUIRE(sqlite3_open(directory.file().c_str(), &db) == SQLITE_OK);
+    CHECK(sqlite3_exec(db, "DELETE FROM history WHERE ended=(SELECT min(ended) FROM history)",
+                       nullptr, nullptr, nullptr) == SQLITE_OK);
+    sqlite3_close(db);
+    REQUIRE(machine.start().has_value());
+    CHECK(changes(small) == -1);
+    CHECK(machine.log->compacted_in(Range::key(small)) == machine.log->compacted());
   }
   machine.stop();
 }

@@ -1,0 +1,101 @@
+#include "skiff/storage/raft/salvage.hpp"
+
+#include <map>
+#include <set>
+
+#include "common/records.hpp"
+#include "skiff/storage/store/format.hpp"
+#include "storage/log_reader.hpp"
+
+namespace skiff::raft {
+namespace {
+
+struct LoggedWrites {
+  std::map<std::string, store::Record> newest;  // by key
+  std::optional<store::Revision> after;  // the revision at which they begin, if that is known
+  bool complete = true;
+};
+
+Result<Entries::Loaded> read_remaining_entries(const EntriesOptions& options) {
+  Result<StoredLog> stored = read_stored_log(options);
+  if (stored) return std::move(stored->loaded);
+  if (stored.error().code != Code::not_found) return stored.error();
+  Entries::Loaded none;
+  if (options.existed) none.state.doubt = Doubt::total();
+  return none;
+}
+
+// The only member has committed all of its entries, or will do so at its next start.
+Result<LoggedWrites> decode_writes(const Entries::Loaded& loaded,
+                                   const store::Encryptor* encryptor) {
+  LoggedWrites out;
+  if (loaded.snapshot.revision != 0) out.after = loaded.snapshot.revision;
+  out.complete = !loaded.state.doubt || loaded.state.doubt->stored <= last_position(loaded);
+  for (const Entry& entry : loaded.entries) {
+    if (entry.kind != Entry::Kind::records) continue;
+    Result<std::vector<store::Record>> records = decode_records(*entry.data, encryptor);
+    if (!records) {
+      const Error& error = records.error();
+      if (error.code == Code::method_not_allowed || error.reason == store::kUnreadableKeys)
+        return error;
+      out.complete = false;
+      continue;
+    }
+    for (const store::Record& record : *records) {
+      if (!out.after || record.item->modified <= *out.after) out.after = record.item->modified - 1;
+      out.newest.insert_or_assign(record.item->key, record);
+    }
+  }
+  return out;
+}
+
+void apply_writes(const LoggedWrites& writes, store::Salvage& found) {
+  std::map<std::string, store::Record> state;
+  for (const store::Record& record : found.state) state.emplace(record.item->key, record);
+  std::set<std::string> lost(found.lost.begin(), found.lost.end());
+  std::set<std::string> outdated(found.outdated.begin(), found.outdated.end());
+  const store::Revision stored = found.revision;
+  for (const auto& [key, record] : writes.newest) {
+    const store::Revision revision = record.item->modified;
+    found.revision = std::max(found.revision, revision);
+    // If the end of the log is lost, the database may have a later write or deletion.
+    const bool is_last = writes.complete || revision > stored;
+    const auto present = state.find(key);
+    const bool is_better =
+        present != state.end() ? present->second.item->modified < revision : lost.contains(key);
+    if (!is_last && !is_better) continue;
+    lost.erase(key);
+    outdated.erase(key);
+    if (!is_last) (record.erase ? lost : outdated).insert(key);
+    state.erase(key);
+    if (!record.erase) state.emplace(key, record);
+  }
+  found.state.clear();
+  for (auto& [key, record] : state) found.state.push_back(std::move(record));
+  found.lost.assign(lost.begin(), lost.end());
+  found.outdated.assign(outdated.begin(), outdated.end());
+  found.incomplete |= !writes.complete;
+}
+
+}  // namespace
+
+Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::string& database,
+                                      const store::Encryptor* encryptor,
+                                      const std::vector<store::Record>& snapshot) {
+  SKIFF_TRY(const Entries::Loaded loaded, read_remaining_entries(entries));
+  const bool lacks_end = loaded.state.doubt && !loaded.state.doubt->servers.empty();
+  const auto servers =
+      decode_servers(lacks_end ? loaded.state.doubt->servers : newest_servers(loaded));
+  if (servers && servers->size() > 1)
+    return Error{Code::conflict, "the Raft log in " + entries.directory + " names other servers"};
+  preload_data_keys(loaded.entries, encryptor);
+  // The entries tell how far the database must reach, but it may have the only copy of their keys.
+  SKIFF_CHECK(store::salvage_database(database, encryptor, snapshot));
+  SKIFF_TRY(const LoggedWrites writes, decode_writes(loaded, encryptor));
+  const auto needed = writes.complete ? writes.after : std::nullopt;
+  SKIFF_TRY(store::Salvage found, store::salvage_database(database, encryptor, snapshot, needed));
+  apply_writes(writes, found);
+  return found;
+}
+
+}  // namespace skiff::raft
