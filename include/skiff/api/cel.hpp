@@ -52,6 +52,9 @@ struct Bindings {
   // The structural schema of the documents, if any. It determines which strings are timestamps,
   // durations or bytes, and which lists are sets.
   const Value* schema = nullptr;
+  // Whether the keys of all maps in the documents are selected by escaped names, as in
+  // `claims.a__dot__b` and `claims['a__dot__b']`. Only without a schema.
+  bool escaped_keys = false;
   // The fields of `variables`. Each is evaluated lazily and may refer to earlier ones.
   std::span<const Variable> variables;
   mutable std::shared_ptr<VariableCache> cache;  // cached values; reset when a document changes

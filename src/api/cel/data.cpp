@@ -18,29 +18,6 @@ struct Escape {
 constexpr Escape kEscapes[] = {
     {"__underscores__", "__"}, {"__dot__", "."}, {"__dash__", "-"}, {"__slash__", "/"}};
 
-// "my__dash__field" is "my-field", "__if__" is "if".
-std::string unescape(const std::string& name) {
-  if (name.starts_with("__") && name.ends_with("__") && name.size() > 4) {
-    const std::string_view inner = std::string_view(name).substr(2, name.size() - 4);
-    if (is_keyword(inner) || is_reserved_word(inner)) {
-      return std::string(inner);
-    }
-  }
-  std::string out;
-  for (std::size_t i = 0; i < name.size();) {
-    const auto* e = std::ranges::find_if(kEscapes, [&](const Escape& x) {
-      return std::string_view(name).substr(i).starts_with(x.escaped_form);
-    });
-    if (e == std::end(kEscapes)) {
-      out += name[i++];
-    } else {
-      out += e->original;
-      i += e->escaped_form.size();
-    }
-  }
-  return out;
-}
-
 std::optional<double> number(const Data& d) {
   if (const auto* i = d.get<std::int64_t>()) return static_cast<double>(*i);
   if (const auto* u = d.get<Unsigned>()) return static_cast<double>(u->value);
@@ -356,6 +333,28 @@ bool is_reserved_word(std::string_view name) {
 
 std::string declared_name(const std::string& selected) {
   return is_reserved_word(selected) ? "__" + selected + "__" : selected;
+}
+
+std::string unescape(const std::string& name) {
+  if (name.starts_with("__") && name.ends_with("__") && name.size() > 4) {
+    const std::string_view inner = std::string_view(name).substr(2, name.size() - 4);
+    if (is_keyword(inner) || is_reserved_word(inner)) {
+      return std::string(inner);
+    }
+  }
+  std::string out;
+  for (std::size_t i = 0; i < name.size();) {
+    const auto* e = std::ranges::find_if(kEscapes, [&](const Escape& x) {
+      return std::string_view(name).substr(i).starts_with(x.escaped_form);
+    });
+    if (e == std::end(kEscapes)) {
+      out += name[i++];
+    } else {
+      out += e->original;
+      i += e->escaped_form.size();
+    }
+  }
+  return out;
 }
 
 std::optional<std::string> escaped(std::string_view field) {

@@ -157,6 +157,9 @@ std::shared_ptr<const Data> lookup(const Data& map, const Data& key);
 // The same for a field. If a schema declares it, the name is escaped (`__dash__`, `__if__`).
 std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& name);
 
+// "my__dash__field" is "my-field", "__if__" is "if".
+std::string unescape(const std::string& name);
+
 // These are tokens of the grammar, so only their escaped form selects a field.
 bool is_keyword(std::string_view name);
 // These may name a field, but no variable or function.

@@ -270,7 +270,8 @@ class Evaluator {
     if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource")
       return request_resource();
     if (is_list(from)) return evaluation_error("unsupported index type 'string' in list");
-    auto found = lookup_field(from, n.text);
+    auto found =
+        has_escaped_keys(from) ? lookup(from, Data(unescape(n.text))) : lookup_field(from, n.text);
     if (found && opaque_of(*found, Opaque::Kind::invalid)) return *found;  // has() fails too
     if (!tests) return stepped(from, found ? Data() : Data(n.text), found, optional);
     if (!is_none) charge(1);
@@ -283,6 +284,8 @@ class Evaluator {
     const bool optional = unwrap(from) || n.optional;
     SKIFF_TRY(const Data key, run_part(*n.children[1]));
     if (!is_index(key)) return evaluation_error("invalid index of type " + type_name(key));
+    if (const auto* name = key.get<std::string>(); name && !is_list(from) && has_escaped_keys(from))
+      return stepped(from, key, lookup(from, Data(unescape(*name))), optional);
     if (!is_list(from)) return stepped(from, key, lookup(from, key), optional);
     const auto i = list_index(key);
     if (!i) return evaluation_error("unsupported index of type '" + type_name(key) + "' in list");
@@ -290,6 +293,10 @@ class Evaluator {
     return stepped(from, key,
                    inside ? std::make_shared<const Data>(item_of(from, clamp_size(*i))) : nullptr,
                    optional);
+  }
+
+  bool has_escaped_keys(const Data& map) const {
+    return context_.bindings.escaped_keys && map.is<Json>();
   }
 
   // With a schema, upstream knows the types, though this program may not.

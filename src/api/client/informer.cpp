@@ -7,6 +7,7 @@
 #include "skiff/api/client/reflector.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/lib/base/contain.hpp"
+#include "skiff/lib/base/owner_check.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 
@@ -166,6 +167,7 @@ struct Informer::State final : WatchSink {
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {
+    check_owner(env.executor);
     const auto [it, added] = objects.try_emplace(key);
     const ObjectPtr previous = std::exchange(it->second, object);
     for (Index& index : indexes) {
@@ -181,6 +183,7 @@ struct Informer::State final : WatchSink {
   }
 
   void drop(const api::NamespacedName& key) {
+    check_owner(env.executor);
     const auto it = objects.find(key);
     if (it == objects.end()) return;
     const ObjectPtr previous = it->second;
@@ -270,6 +273,7 @@ Informer::~Informer() {
 }
 
 void Informer::add_index(std::string name, IndexFunction function) {
+  check_owner(state_->env.executor);
   for (const Index& index : state_->indexes) {
     if (index.name == name) return;  // components that share an informer share its indexes
   }
@@ -281,6 +285,7 @@ void Informer::add_index(std::string name, IndexFunction function) {
 }
 
 void Informer::set_transform(ObjectPtr (*transform)(const ObjectPtr&)) {
+  check_owner(state_->env.executor);
   state_->transform = transform;
 }
 
@@ -291,6 +296,7 @@ ObjectPtr only_metadata(const ObjectPtr& object) {
 }
 
 void Informer::add_handler(Handler handler) {
+  check_owner(state_->env.executor);
   const Callback<Handler> added{ComponentInstance::current(), std::move(handler)};
   state_->handlers.push_back(added);
   // Constructors add handlers that use members which are not initialized yet.
@@ -299,25 +305,29 @@ void Informer::add_handler(Handler handler) {
 }
 
 void Informer::on_progress(std::function<void()> callback) {
+  check_owner(state_->env.executor);
   state_->progress.push_back({ComponentInstance::current(), std::move(callback)});
 }
 
 void Informer::start(TaskGroup& group) {
+  check_owner(state_->env.executor);
   if (std::exchange(state_->started, true)) return;
   group.spawn("informer " + state_->ref.resource, state_->run());
 }
 
 void Informer::start_scoped(TaskGroup& group) {
+  check_owner(state_->env.executor);
   if (std::exchange(state_->started, true)) return;
   group.spawn("informer " + state_->ref.resource, State::run_scoped(state_));
 }
 
 Task<Result<void>> Informer::list_once() {
+  check_owner(state_->env.executor);
   SKIFF_CO_CHECK(co_await list_into(state_->client, state_->ref, state_->options, state_.get()));
   co_return Result<void>();
 }
 
-bool Informer::synced() const noexcept { return state_->last_revision >= 0; }
+bool Informer::synced() const noexcept { return reached(0); }
 
 Task<void> Informer::wait_synced() { return state_->until_synced(); }
 
@@ -326,12 +336,14 @@ Task<Result<void>> Informer::wait_synced(Duration limit) {
 }
 
 bool Informer::reached(std::int64_t revision) const noexcept {
+  check_owner(state_->env.executor);
   return state_->last_revision >= revision;
 }
 
 const Ref& Informer::ref() const noexcept { return state_->ref; }
 
 ObjectPtr Informer::get(const api::NamespacedName& key) const {
+  check_owner(state_->env.executor);
   const auto it = state_->objects.find(key);
   if (it == state_->objects.end()) return nullptr;
   // A work queue has only keys. The first cache in which a reconcile finds its key has its object.
@@ -343,10 +355,12 @@ ObjectPtr Informer::get(const api::NamespacedName& key) const {
 }
 
 const std::map<api::NamespacedName, ObjectPtr>& Informer::all() const noexcept {
+  check_owner(state_->env.executor);
   return state_->objects;
 }
 
 std::vector<ObjectPtr> Informer::in_namespace(std::string_view ns) const {
+  check_owner(state_->env.executor);
   std::vector<ObjectPtr> out;
   auto it = state_->objects.lower_bound(api::NamespacedName{std::string(ns), ""});
   for (; it != state_->objects.end() && it->first.ns == ns; ++it) out.push_back(it->second);
@@ -354,6 +368,7 @@ std::vector<ObjectPtr> Informer::in_namespace(std::string_view ns) const {
 }
 
 std::vector<ObjectPtr> Informer::by_index(std::string_view name, std::string_view key) const {
+  check_owner(state_->env.executor);
   std::vector<ObjectPtr> out;
   for (const Index& index : state_->indexes) {
     if (index.name != name) continue;
@@ -368,6 +383,7 @@ std::vector<ObjectPtr> Informer::by_index(std::string_view name, std::string_vie
 }
 
 std::size_t Informer::count_by_index(std::string_view name, std::string_view key) const {
+  check_owner(state_->env.executor);
   const auto index = std::ranges::find(state_->indexes, name, &Index::name);
   SKIFF_ENSURE(index != state_->indexes.end(), "an index was counted that was never added");
   const auto it = index->members.find(key);
@@ -375,6 +391,7 @@ std::size_t Informer::count_by_index(std::string_view name, std::string_view key
 }
 
 Informer& InformerFactory::get(const Ref& ref, ListOptions options) {
+  check_owner(env_.executor);
   const std::string key = ref.group + "/" + ref.version + "/" + ref.resource + "/" + ref.ns + "?" +
                           options.label_selector + "&" + options.field_selector;
   auto& informer = informers_[key];

@@ -1,6 +1,7 @@
 // Computes a pod's total resource requests and limits.
 #include "skiff/api/pod_resources.hpp"
 
+#include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/core.hpp"
@@ -22,21 +23,25 @@ class ContainerSum {
 
   ResourceList total(corev1::PodSpec spec) const {
     ResourceList total;
+    const ByName statuses(status_.container_statuses());
+    const ByName init_statuses(status_.init_container_statuses());
     for (const auto container : spec.containers()) {
-      add(total, with_defaults(effective(container, status_.container_statuses())));
+      add(total, with_defaults(effective(container, statuses)));
     }
     // Each init container runs beside the sidecars that were started before it.
     ResourceList sidecars;
     ResourceList peak;
     for (const auto container : spec.init_containers()) {
       if (is_sidecar(container.json())) {
-        const ResourceList own =
-            with_defaults(effective(container, status_.init_container_statuses()));
+        const ResourceList own = with_defaults(effective(container, init_statuses));
         add(total, own);
         add(sidecars, own);
       } else {
         ResourceList own = with_defaults(read(container.resources()));
-        add(own, sidecars);
+        // For the resources that only the sidecars name, the total is at least as large.
+        for (auto& [name, amount] : own) {
+          if (const auto held = sidecars.find(name); held != sidecars.end()) amount += held->second;
+        }
         merge_max(peak, own);
       }
     }
@@ -71,18 +76,15 @@ class ContainerSum {
   // During a resize, the greater of the actual and the desired amount. A resize that the kubelet
   // found infeasible will never happen.
   ResourceList effective(corev1::Container container,
-                         ListView<corev1::ContainerStatus> statuses) const {
+                         const ByName<corev1::ContainerStatus>& statuses) const {
     ResourceList desired = read(container.resources());
     if (!options_.use_status) return desired;
-    for (const auto status : statuses) {
-      if (status.name() != container.name() || !status.has_resources()) continue;
-      ResourceList actual = read(status.resources());
-      if (list_ == List::requests)
-        merge_max(actual, amounts_of(status.allocated_resources().json()));
-      if (!infeasible_) merge_max(actual, desired);
-      return actual;
-    }
-    return desired;
+    const corev1::ContainerStatus status = statuses[container.name()];
+    if (!status.has_resources()) return desired;
+    ResourceList actual = read(status.resources());
+    if (list_ == List::requests) merge_max(actual, amounts_of(status.allocated_resources().json()));
+    if (!infeasible_) merge_max(actual, desired);
+    return actual;
   }
 
   List list_;

@@ -92,7 +92,14 @@ void check_node(const Subject& s) {
   if (cidrs.size() > 2 || (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1)))
     s.errors.invalid("spec.podCIDRs", cidrs.json(),
                      "may specify no more than one CIDR for each IP family");
-  if (!s.old) return validate_node_status(s.errors, node.status());
+  if (!s.old) {
+    // The constraints of the schema apply only to updates of a status.
+    const auto swap = node.status().node_info().swap();
+    if (swap.has_capacity() && swap.capacity() <= 0)
+      s.errors.invalid("status.nodeInfo.swap.capacity", swap.capacity(),
+                       "must be greater than zero");
+    return validate_node_status(s.errors, node.status());
+  }
   const corev1::NodeSpec before = corev1::Node(*s.old).spec();
   if (!before.pod_cidrs().empty() && cidrs != before.pod_cidrs())
     s.errors.forbidden("spec.podCIDRs",

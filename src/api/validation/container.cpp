@@ -2,9 +2,9 @@
 #include <set>
 
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/version.hpp"
-#include "skiff/lib/base/step_limit.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -12,6 +12,7 @@ namespace {
 
 struct ContainerContext {
   corev1::PodSpec pod;
+  const ByName<corev1::Volume>& volumes;
   bool ephemeral = false;
 };
 
@@ -32,16 +33,10 @@ void validate_ports(FieldErrors& errors, const Path& path, corev1::Container con
   }
 }
 
-template <class T>
-T find_by_name(ListView<T> list, std::string_view name) {
-  StepLimit::check_time();  // validation goes on after it has found the list too long
-  return list.find_if([&](T item) { return item.name() == name; });
-}
-
 void validate_mount(FieldErrors& errors, const Path& path, corev1::VolumeMount mount,
                     corev1::Container container, const ContainerContext& context) {
   using Propagation = corev1::MountPropagationMode;
-  if (!mount.name().empty() && !find_by_name(context.pod.volumes(), mount.name()).is_set())
+  if (!mount.name().empty() && !context.volumes[mount.name()].is_set())
     errors.not_found(child(path, "name"), mount.name());
   if (context.ephemeral && !mount.sub_path().empty())
     errors.forbidden(child(path, "subPath"), "cannot be set for an Ephemeral Container");
@@ -90,16 +85,16 @@ void validate_mounts(FieldErrors& errors, const Path& path, corev1::Container co
 }
 
 void validate_volume_devices(FieldErrors& errors, const Path& path, corev1::Container container,
-                             corev1::PodSpec pod) {
+                             const ContainerContext& context) {
   const auto devices = container.volume_devices();
   if (devices.empty()) return;
   const Path list = child(path, "volumeDevices");
   check_unique(errors, list, devices, "name", &corev1::VolumeDevice::name);
   check_unique(errors, list, devices, "devicePath", &corev1::VolumeDevice::device_path);
-  if (!uses_host_users(pod)) errors.forbidden(list, "when `hostUsers` is false");
+  if (!uses_host_users(context.pod)) errors.forbidden(list, "when `hostUsers` is false");
   for (const auto& [here, device] : elements(list, devices)) {
     check_no_backsteps(errors, child(here, "devicePath"), device.device_path());
-    const corev1::Volume volume = find_by_name(pod.volumes(), device.name());
+    const corev1::Volume volume = context.volumes[device.name()];
     if (device.name().empty()) continue;
     if (!volume.is_set())
       errors.not_found(child(here, "name"), device.name());
@@ -186,7 +181,8 @@ void validate_security(FieldErrors& errors, const Path& path, corev1::SecurityCo
 
 // Validates container fields that depend on pod-level fields.
 void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Container container,
-                          corev1::PodSpec pod) {
+                          const ContainerContext& context) {
+  const corev1::PodSpec pod = context.pod;
   if (container.security_context().proc_mount() == corev1::ProcMountType::kUnmasked &&
       uses_host_users(pod))
     errors.invalid(child(path, "securityContext.procMount"), "Unmasked",
@@ -206,7 +202,7 @@ void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Contain
     if (!env[i].value_from().has_file_key_ref()) continue;
     const auto& name = env[i].value_from().file_key_ref().volume_name();
     const Path here = at(child(path, "env"), i) + ".valueFrom.fileKeyRef.volumeName";
-    const corev1::Volume volume = find_by_name(pod.volumes(), name);
+    const corev1::Volume volume = context.volumes[name];
     if (!volume.is_set())
       errors.not_found(here, name);
     else if (!volume.has_empty_dir())
@@ -254,9 +250,9 @@ void validate_common(FieldErrors& errors, const Path& path, corev1::Container co
   if (container.image().empty()) errors.required(child(path, "image"));
   validate_ports(errors, path, container);
   validate_env(errors, path, container);
-  validate_against_pod(errors, path, container, context.pod);
+  validate_against_pod(errors, path, container, context);
   validate_mounts(errors, path, container, context);
-  validate_volume_devices(errors, path, container, context.pod);
+  validate_volume_devices(errors, path, container, context);
   validate_resources(errors, child(path, "resources"), container.resources());
   validate_security(errors, child(path, "securityContext"), container.security_context());
   validate_resize_policy(errors, path, container, context.pod);
@@ -297,10 +293,10 @@ void validate_init_container(FieldErrors& errors, const Path& path, corev1::Cont
 
 // The additional rules for an ephemeral container.
 void validate_ephemeral_container(FieldErrors& errors, const Path& path,
-                                  corev1::EphemeralContainer container, corev1::PodSpec pod) {
+                                  corev1::EphemeralContainer container,
+                                  const std::set<std::string_view>& targets) {
   const auto& target = container.target_container_name();
-  if (!target.empty() && !find_by_name(pod.containers(), target).is_set() &&
-      !find_by_name(pod.init_containers(), target).is_set())
+  if (!target.empty() && !targets.contains(target))
     errors.not_found(child(path, "targetContainerName"), target);
   forbid_fields(errors, path, "cannot be set for an Ephemeral Container",
                 {{"ports", !container.ports().empty()},
@@ -320,24 +316,28 @@ void validate_containers(FieldErrors& errors, const Path& path, corev1::PodSpec 
   if (spec.containers().empty()) errors.required(child(path, "containers"));
   const auto containers = elements(path, "containers", spec.containers());
   const auto init_containers = elements(path, "initContainers", spec.init_containers());
+  const ByName volumes(spec.volumes());
   std::set<std::string_view> names;
   for (const auto& [here, container] : containers) {
-    validate_common(errors, here, container, {spec}, names);
+    validate_common(errors, here, container, {spec, volumes}, names);
     validate_probes_and_hooks(errors, here, container);
   }
   validate_host_ports(errors, containers, true);
   validate_host_ports(errors, init_containers, false);
   for (const auto& [here, container] : init_containers) {
-    validate_common(errors, here, container, {spec}, names);
+    validate_common(errors, here, container, {spec, volumes}, names);
     if (is_sidecar(container))
       validate_probes_and_hooks(errors, here, container);
     else
       validate_init_container(errors, here, container);
   }
+  if (spec.ephemeral_containers().empty()) return;
+  const std::set<std::string_view> targets = names;
   for (const auto& [here, container] :
        elements(path, "ephemeralContainers", spec.ephemeral_containers())) {
-    validate_common(errors, here, corev1::Container(container.json()), {spec, true}, names);
-    validate_ephemeral_container(errors, here, container, spec);
+    validate_common(errors, here, corev1::Container(container.json()), {spec, volumes, true},
+                    names);
+    validate_ephemeral_container(errors, here, container, targets);
   }
 }
 

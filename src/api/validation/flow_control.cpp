@@ -2,6 +2,7 @@
 #include <cmath>
 
 #include "skiff/api/equivalence.hpp"
+#include "skiff/api/mandatory_flow_control.hpp"
 #include "skiff/api/views/flowcontrol.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
@@ -11,38 +12,32 @@ namespace {
 
 constexpr std::string_view kExemptName = "exempt", kCatchAllName = "catch-all";
 
-// The mandatory objects guarantee that every request has a level, and that administrators get in.
-void check_fixed_spec(const Subject& s, View spec, std::string_view json) {
-  Value fixed = parse_json(json).value();
+void check_fixed_spec(const Subject& s, std::string_view name, View spec, SpecsByName mandatory) {
+  const auto found = mandatory.find(name);
+  if (found == mandatory.end()) return;
+  Value& fixed = found->second;
   align_equivalent(*s.resource.type->field("spec")->type, fixed, spec.json(),
                    Equivalence::semantic);
   if (fixed != spec.json())
     s.errors.invalid("spec", spec.json(), "the spec of a mandatory object is fixed");
 }
 
-// A FlowSchema's rules for all requests of `groups`, as JSON.
-std::string rules_for_groups(std::initializer_list<std::string_view> groups) {
+// The spec of a FlowSchema that matches all requests of `groups`. `members` are its other members.
+Value spec_for_groups(std::string_view members, std::initializer_list<std::string_view> groups) {
   std::vector<std::string> subjects;
   for (const std::string_view group : groups)
     subjects.push_back(fmt::format(R"({{"kind":"Group","group":{{"name":"{}"}}}})", group));
-  return R"("rules":[{"subjects":[)" + join(subjects, ",") +
-         R"(],"resourceRules":[{"verbs":["*"],"apiGroups":["*"],"resources":["*"],)"
-         R"("clusterScope":true,"namespaces":["*"]}],)"
-         R"("nonResourceRules":[{"verbs":["*"],"nonResourceURLs":["*"]}]}])";
+  const std::string json =
+      "{" + std::string(members) + R"(,"rules":[{"subjects":[)" + join(subjects, ",") +
+      R"(],"resourceRules":[{"verbs":["*"],"apiGroups":["*"],"resources":["*"],)"
+      R"("clusterScope":true,"namespaces":["*"]}],)"
+      R"("nonResourceRules":[{"verbs":["*"],"nonResourceURLs":["*"]}]}]})";
+  return parse_json(json).value();
 }
 
 void check_flow_schema(const Subject& s) {
   const flowcontrolv1::FlowSchema schema(s.doc);
-  if (schema.metadata().name() == kExemptName)
-    check_fixed_spec(s, schema.spec(),
-                     R"({"priorityLevelConfiguration":{"name":"exempt"},"matchingPrecedence":1,)" +
-                         rules_for_groups({"system:masters"}) + "}");
-  if (schema.metadata().name() == kCatchAllName)
-    check_fixed_spec(s, schema.spec(),
-                     R"({"priorityLevelConfiguration":{"name":"catch-all"},)"
-                     R"("matchingPrecedence":10000,"distinguisherMethod":{"type":"ByUser"},)" +
-                         rules_for_groups({"system:unauthenticated", "system:authenticated"}) +
-                         "}");
+  check_fixed_spec(s, schema.metadata().name(), schema.spec(), mandatory_flow_schema_specs());
   if (schema.spec().matching_precedence() == 1 && schema.metadata().name() != kExemptName)
     s.errors.invalid("spec.matchingPrecedence", 1, "is reserved for the FlowSchema 'exempt'");
 }
@@ -50,10 +45,7 @@ void check_flow_schema(const Subject& s) {
 void check_priority_level(const Subject& s) {
   const flowcontrolv1::PriorityLevelConfiguration level(s.doc);
   const auto spec = level.spec();
-  if (level.metadata().name() == kCatchAllName)
-    check_fixed_spec(s, spec,
-                     R"({"type":"Limited","limited":{"nominalConcurrencyShares":5,)"
-                     R"("limitResponse":{"type":"Reject"},"lendablePercent":0}})");
+  check_fixed_spec(s, level.metadata().name(), spec, mandatory_priority_level_specs());
   const bool exempt = spec.type() == flowcontrolv1::PriorityLevelEnablement::kExempt;
   const bool limited = spec.type() == flowcontrolv1::PriorityLevelEnablement::kLimited;
   if (exempt != (level.metadata().name() == kExemptName))
@@ -157,6 +149,27 @@ void check_limit_response(FieldErrors& errors, const Path& path,
 }
 
 }  // namespace
+
+SpecsByName mandatory_flow_schema_specs() {
+  SpecsByName out;
+  out[std::string(kExemptName)] =
+      spec_for_groups(R"("priorityLevelConfiguration":{"name":"exempt"},"matchingPrecedence":1)",
+                      {"system:masters"});
+  out[std::string(kCatchAllName)] =
+      spec_for_groups(R"("priorityLevelConfiguration":{"name":"catch-all"},)"
+                      R"("matchingPrecedence":10000,"distinguisherMethod":{"type":"ByUser"})",
+                      {"system:unauthenticated", "system:authenticated"});
+  return out;
+}
+
+SpecsByName mandatory_priority_level_specs() {
+  SpecsByName out;
+  out[std::string(kCatchAllName)] =
+      parse_json(R"({"type":"Limited","limited":{"nominalConcurrencyShares":5,)"
+                 R"("limitResponse":{"type":"Reject"},"lendablePercent":0}})")
+          .value();
+  return out;
+}
 
 const KindRules kFlowControlRules = {
     {"io.k8s.api.flowcontrol.v1.FlowSchema", check_flow_schema},

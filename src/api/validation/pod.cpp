@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
@@ -326,10 +327,9 @@ void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec 
 
 void check_ephemeral_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
   const Path path = "spec.ephemeralContainers";
+  const ByName containers(now.ephemeral_containers());
   for (const corev1::EphemeralContainer old : before.ephemeral_containers()) {
-    auto kept = absent<corev1::EphemeralContainer>();
-    for (const corev1::EphemeralContainer container : now.ephemeral_containers())
-      if (container.name() == old.name()) kept = container;
+    const corev1::EphemeralContainer kept = containers[old.name()];
     if (!kept.is_set())
       errors.forbidden(path,
                        "existing ephemeral containers \"" + old.name() + "\" may not be removed\n");

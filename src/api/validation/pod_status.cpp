@@ -3,6 +3,7 @@
 #include <set>
 
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -10,27 +11,38 @@ namespace {
 
 // Whether a container that ended may run again: by the pod's policy, its own, or a restart rule
 // (KEP-5307). The kubelet evaluates the rules; here it is enough that there are any.
-bool may_restart(corev1::PodSpec spec, std::string_view name, std::int64_t exit_code) {
-  using Action = corev1::ContainerRestartRuleAction;
-  std::string_view policy = spec.restart_policy().str();
-  for (const bool init : {false, true}) {
-    for (const corev1::Container c : init ? spec.init_containers() : spec.containers()) {
-      for (const auto rule : c.restart_policy_rules())
-        if (c.name() == name || rule.action() == Action::kRestartAllContainers) return true;
-      if (c.name() != name) continue;
-      if (!c.restart_policy().str().empty()) policy = c.restart_policy().str();
-      // Init containers run again in a new sandbox.
-      if (init && spec.restart_policy() != corev1::RestartPolicy::kNever) return true;
-    }
+class RestartRules {
+ public:
+  explicit RestartRules(corev1::PodSpec spec)
+      : spec_(spec), regular_(spec.containers()), init_(spec.init_containers()) {
+    using Action = corev1::ContainerRestartRuleAction;
+    for (const auto list : {spec.containers(), spec.init_containers()})
+      for (const corev1::Container c : list)
+        for (const auto rule : c.restart_policy_rules())
+          restarts_all_ |= rule.action() == Action::kRestartAllContainers;
   }
-  return policy == "Always" || (policy == "OnFailure" && exit_code != 0);
-}
 
-// `before` and `now` are the statuses in the list at `path`. `spec` is null for ephemeral
+  bool may_restart(std::string_view name, std::int64_t exit_code) const {
+    const corev1::Container init = init_[name], c = init.is_set() ? init : regular_[name];
+    if (restarts_all_ || !c.restart_policy_rules().empty()) return true;
+    // Init containers run again in a new sandbox.
+    if (init.is_set() && spec_.restart_policy() != corev1::RestartPolicy::kNever) return true;
+    const std::string_view policy =
+        c.restart_policy().empty() ? spec_.restart_policy().str() : c.restart_policy().str();
+    return policy == "Always" || (policy == "OnFailure" && exit_code != 0);
+  }
+
+ private:
+  corev1::PodSpec spec_;
+  ByName<corev1::Container> regular_, init_;
+  bool restarts_all_ = false;
+};
+
+// `before` and `now` are the statuses in the list at `path`. `rules` is null for ephemeral
 // containers, which never restart.
 void check_state_transitions(FieldErrors& errors, std::string_view path,
                              ListView<corev1::ContainerStatus> before,
-                             ListView<corev1::ContainerStatus> now, const corev1::PodSpec* spec) {
+                             ListView<corev1::ContainerStatus> now, const RestartRules* rules) {
   std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
   for (const auto status : before) {
     if (status.state().has_terminated())
@@ -39,7 +51,7 @@ void check_state_transitions(FieldErrors& errors, std::string_view path,
   for (std::size_t i = 0; i < now.size(); ++i) {
     if (now[i].state().has_terminated()) continue;
     const auto terminated = exit_codes.extract(now[i].name());
-    if (terminated && !(spec && may_restart(*spec, terminated.key(), terminated.mapped())))
+    if (terminated && !(rules && rules->may_restart(terminated.key(), terminated.mapped())))
       errors.forbidden(child(at(Path(path), i), "state"),
                        "may not be transitioned to non-terminated state");
   }
@@ -71,28 +83,27 @@ void check_claim_statuses(FieldErrors& errors, corev1::Pod pod) {
 void check_extended_resource_claim(FieldErrors& errors, corev1::Pod pod) {
   const auto mappings = pod.status().extended_resource_claim_status().request_mappings();
   if (mappings.empty()) return;
-  std::map<std::string_view, corev1::Container> containers;
-  for (const auto list : container_lists(pod.spec()))
-    for (const corev1::Container container : list) containers.emplace(container.name(), container);
+  const ContainersByName containers(pod.spec());
   std::set<std::string> seen;
   for (std::size_t i = 0; i < mappings.size(); ++i) {
     const Path here = at("status.extendedResourceClaimStatus.requestMappings", i);
-    const auto found = containers.find(mappings[i].container_name());
-    if (found == containers.end())
+    const corev1::Container found = containers[mappings[i].container_name()];
+    if (!found.is_set())
       errors.not_found(child(here, "containerName"), mappings[i].container_name());
-    else if (!found->second.resources().requests().contains(mappings[i].resource_name()))
+    else if (!found.resources().requests().contains(mappings[i].resource_name()))
       errors.not_found(child(here, "resourceName"), mappings[i].resource_name());
     if (!seen.insert(to_json(mappings[i].json())).second)
       errors.duplicate(here, mappings[i].json());
   }
 }
 
-// Whether `name` is a resource that `container` requests, or "claim:CLAIM[/REQUEST]".
-bool uses_resource(corev1::Container container, std::string_view name) {
-  if (!name.starts_with("claim:")) return container.resources().requests().contains(name);
-  return std::ranges::any_of(container.resources().claims(), [&](corev1::ResourceClaim claim) {
-    return name == "claim:" + claim.name() + (claim.request().empty() ? "" : "/" + claim.request());
-  });
+// The resources that `container` requests, and "claim:CLAIM[/REQUEST]" for its claims.
+std::set<std::string> used_resources(corev1::Container container) {
+  std::set<std::string> out;
+  for (const auto [name, amount] : container.resources().requests()) out.emplace(name);
+  for (const corev1::ResourceClaim claim : container.resources().claims())
+    out.insert("claim:" + claim.name() + (claim.request().empty() ? "" : "/" + claim.request()));
+  return out;
 }
 
 void check_devices(FieldErrors& errors, const Path& path,
@@ -110,16 +121,15 @@ void check_devices(FieldErrors& errors, const Path& path,
 void check_device_health(FieldErrors& errors, std::string_view list,
                          ListView<corev1::ContainerStatus> statuses,
                          ListView<corev1::Container> containers) {
-  std::map<std::string_view, corev1::Container> by_name;
+  const ByName by_name(containers);
   for (std::size_t i = 0; i < statuses.size(); ++i) {
     const auto resources = statuses[i].allocated_resources_status();
     if (resources.empty()) continue;
-    if (by_name.empty())
-      for (const corev1::Container c : containers) by_name.emplace(c.name(), c);
-    const auto container = by_name.find(statuses[i].name());
+    const corev1::Container container = by_name[statuses[i].name()];
+    const std::set<std::string> used = used_resources(container);
     const Path path = child(at(Path(list), i), "allocatedResourcesStatus");
     for (const auto& [here, resource] : elements(path, resources)) {
-      if (container != by_name.end() && !uses_resource(container->second, resource.name()))
+      if (container.is_set() && !used.contains(resource.name()))
         errors.invalid(child(here, "name"), resource.name(),
                        "must be a request or a claim of the container");
       check_devices(errors, child(here, "resources"), resource.resources());
@@ -177,13 +187,13 @@ void check_pod_status(const Subject& s) {
   }
   check_state_transitions(s.errors, "status.ephemeralContainerStatuses",
                           old.status().ephemeral_container_statuses(), ephemeral, nullptr);
-  const corev1::PodSpec spec = pod.spec();
-  if (spec.restart_policy() == corev1::RestartPolicy::kAlways) return;
+  if (pod.spec().restart_policy() == corev1::RestartPolicy::kAlways) return;
+  const RestartRules rules(pod.spec());
   check_state_transitions(s.errors, "status.initContainerStatuses",
                           old.status().init_container_statuses(),
-                          pod.status().init_container_statuses(), &spec);
+                          pod.status().init_container_statuses(), &rules);
   check_state_transitions(s.errors, "status.containerStatuses", old.status().container_statuses(),
-                          pod.status().container_statuses(), &spec);
+                          pod.status().container_statuses(), &rules);
 }
 
 }  // namespace

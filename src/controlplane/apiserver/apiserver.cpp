@@ -31,7 +31,6 @@ struct ApiServer::State {
       : env(e), registry(r), tokens(t), options(std::move(o)) {
     for (const auto& plugin : options.admission_plugins) admission.add(plugin);
     registry.set_admission(&admission);
-    if (options.access && tokens) options.access->state().service_account_issuer = tokens->issuer();
   }
   ~State() { registry.set_admission(nullptr); }
 
@@ -76,7 +75,7 @@ struct ApiServer::State {
                        tokens, version_json(options)},
       .routes = {registry, authorizer, history_access, options},
   };
-  Router router{env, registry, flow_control, request_metrics, handlers};
+  Router router{env, registry, flow_control, request_metrics, handlers, options.request_timeout};
 
   AuthenticationFilter authentication{env, authenticator, options.access};
   FilterChain filters{env,        registry,       authentication, legacy_tokens,

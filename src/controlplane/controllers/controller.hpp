@@ -91,6 +91,7 @@ ControllerFactory make_ip_address_controller;
 ControllerFactory make_job;
 ControllerFactory make_load_balancer;
 ControllerFactory make_local_path;
+ControllerFactory make_lost_dependency;
 ControllerFactory make_namespace;
 ControllerFactory make_node_ipam;
 ControllerFactory make_node_lifecycle;

@@ -1,10 +1,13 @@
 #include "controller_ref_manager.hpp"
 
+#include "pod_index.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
 namespace {
+
+constexpr const char* kBySelector = "selector";
 
 using AnyInformer = client::TypedInformer<metav1::PartialObjectMetadata>;
 using AnyObject = Ptr<metav1::PartialObjectMetadata>;
@@ -45,6 +48,11 @@ BaseControllerRefManager::BaseControllerRefManager(LoopController& loop, Informe
       finalizer_(std::move(finalizer)),
       max_delay_(max_delay) {
   index_by_controller(children);
+  owners.add_index(kBySelector, [selector_of](const api::Object& object) {
+    const auto selector = selector_of(api::ObjectView(object.root()));
+    return selector && !selector->empty() ? selector_keys(object.ns(), *selector)
+                                          : std::vector<std::string>();
+  });
   loop.on_change(AnyInformer(children), [this](const AnyObject&, const AnyObject& child) {
     if (child && !api::controller_of(*child).is_set() && !child->deleting())
       enqueue_adopters(*child);
@@ -68,11 +76,11 @@ void BaseControllerRefManager::enqueue_batched(api::ObjectView owner) {
 }
 
 void BaseControllerRefManager::enqueue_adopters(api::ObjectView orphan) {
-  for (const ObjectPtr& object : owners_->in_namespace(orphan.ns())) {
-    const api::ObjectView owner(object->root());
-    const auto selector = selector_of_(owner);
-    if (selector && !selector->empty() && selector->matches(orphan.labels().json())) {
-      enqueue_batched(owner);
+  for (const std::string& key : selector_lookup_keys(orphan)) {
+    for (const ObjectPtr& object : owners_->by_index(kBySelector, key)) {
+      const api::ObjectView owner(object->root());
+      const auto selector = selector_of_(owner);
+      if (selector && selector->matches(orphan.labels().json())) enqueue_batched(owner);
     }
   }
 }

@@ -72,9 +72,9 @@ std::vector<std::string> selector_keys(const std::string& ns, const api::LabelSe
   return {ns};
 }
 
-std::vector<std::string> selector_lookup_keys(corev1::Pod pod) {
-  std::vector<std::string> keys = label_keys(pod.ns(), pod.labels());
-  keys.push_back(pod.ns());
+std::vector<std::string> selector_lookup_keys(api::ObjectView object) {
+  std::vector<std::string> keys = label_keys(object.ns(), object.labels());
+  keys.push_back(object.ns());
   return keys;
 }
 

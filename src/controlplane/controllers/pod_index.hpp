@@ -27,9 +27,9 @@ void index_by_label(PodInformer pods);
 std::vector<PodPtr> pod_candidates(PodInformer pods, const std::string& ns,
                                    const api::LabelSelector& selector);
 
-// Returns the index keys for an object with this selector. Each pod that the selector matches has
-// one of them among its selector_lookup_keys().
+// Returns the index keys for an object with this selector. Each object that the selector matches
+// has one of them among its selector_lookup_keys().
 std::vector<std::string> selector_keys(const std::string& ns, const api::LabelSelector& selector);
-std::vector<std::string> selector_lookup_keys(corev1::Pod pod);
+std::vector<std::string> selector_lookup_keys(api::ObjectView object);
 
 }  // namespace skiff::controllers

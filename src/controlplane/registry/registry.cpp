@@ -106,21 +106,42 @@ void spawn_restarting(Core* core, TaskGroup* group, const char* name,
   group->spawn(name, retry_on_exception(core->env, "registry", name, std::bind_front(task, core)));
 }
 
-Task<void> explain_dropped_events(Registry* registry, Clock* clock, std::string ns) {
+// The name is fixed, so a namespace gets one such Event in an Event's lifetime, from any server.
+Task<void> explain_loss(Registry* registry, Clock* clock, std::string reason, std::string message,
+                        std::string ns) {
   api::Document<api::corev1::Event> event;
   const std::string now = format_time(clock->wall());
   const auto edit = event.edit();
-  edit.metadata().set_generate_name(ns + ".").set_namespace(ns);
+  edit.metadata().set_name(ns + "." + lower(reason)).set_namespace(ns);
   edit.involved_object().set_api_version("v1").set_kind("Namespace").set_name(ns).set_namespace(ns);
-  edit.set_type("Warning").set_reason("EventsDropped").set_count(1);
-  edit.set_message(
-      "The server is short of memory for Events, and this namespace had the most. "
-      "The older half of them was deleted.");
+  edit.set_type("Warning").set_reason(reason).set_count(1).set_message(message);
   edit.set_first_timestamp(now).set_last_timestamp(now);
   edit.source().set_component("apiserver");
   DirectClient client(*registry, master_user("system:apiserver"));
-  // The log has it too.
+  // It fails if the Event exists, or the namespace does not.
   (void)co_await client.create(client::ref_of<api::corev1::Event>().at(ns, ""), event.json(), {});
+}
+
+Task<void> explain_dropped_events(Registry* registry, Clock* clock, std::string ns) {
+  return explain_loss(registry, clock, "EventsDropped",
+                      "The server is short of memory for Events, and this namespace is among those "
+                      "with the most. Its oldest were deleted.",
+                      std::move(ns));
+}
+
+Task<void> explain_dropped_history(Registry* registry, Core* core) {
+  for (;;) {
+    const std::vector<std::string> losers = co_await core->store.history_losers();
+    for (const std::string& ns : losers) {
+      const std::string message = fmt::format(
+          "The history of changes exceeds --history-bytes, and {} among those with the most. The "
+          "oldest of these changes can no longer be shown or undone.",
+          ns.empty() ? "the objects without a namespace are" : "this namespace is");
+      const std::string where = ns.empty() ? "default" : ns;
+      const std::string reason = ns.empty() ? "ClusterHistoryDropped" : "HistoryDropped";
+      co_await explain_loss(registry, core->env.clock, reason, message, where);
+    }
+  }
 }
 
 }  // namespace
@@ -143,6 +164,8 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
     return core->expiry.run(&core->store,
                             std::bind_front(explain_dropped_events, this, core->env.clock));
   });
+  spawn_restarting(s.core.get(), &group, "registry: history losses",
+                   std::bind_front(explain_dropped_history, this));
   spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
   spawn_restarting(s.core.get(), &group, "registry: stored versions", record_stored_versions);
   co_return Result<void>();

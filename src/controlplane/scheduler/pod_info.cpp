@@ -94,11 +94,12 @@ std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& te
 
 std::vector<std::string> required_node_names(const std::vector<api::NodeSelectorTerm>& terms) {
   std::vector<std::string> out;
+  std::set<std::string> seen;
   for (const api::NodeSelectorTerm& term : terms) {
     const auto names = names_of(term);
     if (!names) return {};
     for (const std::string& name : *names) {
-      if (std::ranges::find(out, name) == out.end()) out.push_back(name);
+      if (seen.insert(name).second) out.push_back(name);
     }
   }
   return out;

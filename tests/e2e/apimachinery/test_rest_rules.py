@@ -540,3 +540,24 @@ def test_an_extended_resource_leaves_room_for_the_prefix_of_quotas(admin):
         container = {**CONTAINERS[0], "resources": {"limits": {"a" * length + "/b": 1}}}
         template = {"metadata": {"name": "a"}, "template": {"spec": {"containers": [container]}}}
         admin.expect(status, "POST", CORE + "podtemplates?dryRun=All", template)
+
+
+def test_a_list_at_an_older_revision_counts_the_remaining_objects(admin):
+    admin.post("/api/v1/namespaces", "counted")
+    path = "/api/v1/namespaces/counted/secrets"
+    version = [admin.post(path, name) for name in "abcd"][-1]["metadata"]["resourceVersion"]
+    admin.expect(200, "DELETE", path + "/d")
+    for name in "ef":
+        admin.post(path, name)
+    first = admin.expect(200, "GET", f"{path}?limit=1&resourceVersion={version}&resourceVersionMatch=Exact")["metadata"]
+    second = admin.expect(200, "GET", f"{path}?limit=1&continue={first['continue']}")["metadata"]
+    assert (first.get("remainingItemCount"), second.get("remainingItemCount")) == (3, 2)
+
+
+@pytest.mark.parametrize(
+    "method, path, status",
+    [("GET", "/metrics", 403), ("GET", "/api/v1/nothing", 404), ("POST", CORE + "configmaps/a", 405)],
+)
+def test_errors_without_an_object_have_empty_details(admin, method, path, status):
+    user = {"Impersonate-User": "nobody"} if status == 403 else {}
+    assert admin.expect(status, method, path, {} if method == "POST" else None, user)["details"] == {}

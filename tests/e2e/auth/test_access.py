@@ -317,6 +317,7 @@ def test_expressions_read_escaped_names_and_empty_fields(api_server, api, provid
     escaped = authenticator(provider, "claims.a__dot__org.teams[1].lead__dash__name")
     escaped["claimMappings"]["extra"] = [{"key": "a.org/level", "valueExpression": "claims['a.org'].level"}]
     escaped["userValidationRules"] = [{"expression": "user.extra.a__dot__org__slash__level == ['high']"}]
+    escaped["claimValidationRules"] = [{"expression": "claims['a__dot__org'].none__dash__yet == null"}]
     own = authenticator(provider, "claims.sub", url=OWN_ISSUER, discoveryURL=provider.url + "/own")
     empty = ["request.uid == ''", "!('a' in request.extra)"]
     empty += [f"request.resourceAttributes.{field} == ''" for field in ("namespace", "group", "subresource", "name")]
@@ -329,14 +330,15 @@ def test_expressions_read_escaped_names_and_empty_fields(api_server, api, provid
     }
     authorizers = [{"type": "RBAC", "name": "rbac"}, {"type": "Webhook", "name": "hook", "webhook": hook}]
     api_server.restart(
-        configuration(api_server, "Authentication", jwt=[escaped, own]),
+        configuration(api_server, "Authentication", jwt=[escaped]),
         configuration(api_server, "Authorization", authorizers=[{"type": "Node", "name": "node"}, *authorizers]),
     )
     for level, status in ("high", 200), ("low", 401):
-        token = id_token(provider, **{"a.org": {"level": level, "teams": [1, {"lead-name": "olga"}]}})
+        token = id_token(provider, **{"a.org": {"level": level, "none-yet": None, "teams": [1, {"lead-name": "olga"}]}})
         api.as_user(token).expect(status, "GET", api.path("nodes"))
+    configuration(api_server, "Authentication", jwt=[own])
+    wait_for("a refusal", lambda: "the issuer of ServiceAccounts" in api_server.log())
     api.as_user(id_token(provider, iss=OWN_ISSUER)).expect(401, "POST", WHOAMI, {})
-    assert "the issuer of ServiceAccounts" in api_server.log()
     configuration(api_server, "Authentication", jwt=[authenticator(provider, "'a'", egressSelectorType="cluster")])
     wait_for("a refusal", lambda: "there is no egress selector" in api_server.log())
 

@@ -43,7 +43,7 @@ ports: [{name: http, port: 8080}]
 endpoints: [{addresses: [192.0.2.10]}]
 """
 MAX_GROWTH_MB = 128
-DATA, HEADERS, RST_STREAM, SETTINGS, CONTINUATION = 0, 1, 3, 4, 9
+DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY, CONTINUATION = 0, 1, 3, 4, 7, 9
 END_STREAM, END_HEADERS = 1, 4
 HEAD = b"POST /api HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer bogus\r\n"
 POST = b"\x83\x87\x84\x01\x01h\x0f\x08\x0cBearer bogus"  # HPACK: POST https://h/ with a token
@@ -271,3 +271,15 @@ def test_many_clients_can_authenticate_late(server, credentials, keep):
                 refreshed = time.monotonic()
             clients += [keep(contextlib.closing(one)) for one in pool.map(anonymous.connect, [TIMEOUT] * 50)]
     request_on_all(credentials)
+
+
+@pytest.mark.parametrize("fields", [POST, b"\x82\x87\x04\x08/version\x01\x01h"], ids=["refused", "public"])
+def test_an_http2_connection_ends_after_an_anonymous_request(server, fields):
+    request = frame(HEADERS, END_HEADERS | END_STREAM, 1, fields)
+    with with_alpn("h2").wrap_socket(socket.create_connection(("127.0.0.1", API), TIMEOUT)) as connection:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, b"") + request)
+        received, kinds = connection.makefile("rb").read(), set()
+    while received:
+        kinds.add(received[3])
+        received = received[9 + int.from_bytes(received[:3], "big") :]
+    assert {HEADERS, DATA, GOAWAY} <= kinds

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 
 namespace skiff::api {
 
@@ -24,17 +24,22 @@ inline std::vector<std::string> pvc_names(corev1::Pod pod) {
   return names;
 }
 
-// The name of the ResourceClaim of an entry of spec.resourceClaims: "" until it has been generated
-// from its template, and nullopt if none is needed.
-inline std::optional<std::string> resource_claim_name(corev1::Pod pod,
-                                                      corev1::PodResourceClaim entry) {
-  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
-  for (const auto status : pod.status().resource_claim_statuses()) {
-    if (status.name() != entry.name()) continue;
-    if (!status.has_resource_claim_name()) return std::nullopt;
+// The names of the ResourceClaims of a pod's entries in spec.resourceClaims. Not thread-safe.
+class ResourceClaimNames {
+ public:
+  explicit ResourceClaimNames(corev1::Pod pod)
+      : statuses_(pod.status().resource_claim_statuses()) {}
+
+  // "" until the claim has been generated from its template, and nullopt if none is needed.
+  std::optional<std::string> of(corev1::PodResourceClaim entry) const {
+    if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+    const corev1::PodResourceClaimStatus status = statuses_[entry.name()];
+    if (status.is_set() && !status.has_resource_claim_name()) return std::nullopt;
     return status.resource_claim_name();
   }
-  return "";
-}
+
+ private:
+  ByName<corev1::PodResourceClaimStatus> statuses_;
+};
 
 }  // namespace skiff::api

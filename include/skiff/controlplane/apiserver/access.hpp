@@ -45,7 +45,8 @@ struct AuthenticationSettings {
   // An additional entry for the file's `jwt` list (null for none), and its signing algorithms.
   api::Value jwt;
   std::vector<std::string> algorithms = {"RS256"};
-  std::string webhook_config;  // kubeconfig of the token authentication webhook
+  std::string service_account_issuer;  // a JWT issuer with this URL is refused
+  std::string webhook_config;          // kubeconfig of the token authentication webhook
   std::string webhook_version = "v1beta1";
   Duration webhook_cache_ttl = std::chrono::minutes(2);
 };

@@ -69,6 +69,12 @@ enum class FieldValidation : std::uint8_t { ignore, warn, strict };
 
 using AuditAnnotations = std::map<std::string, std::string>;
 
+// The time that a write has spent in admission webhooks.
+struct WebhookLatency {
+  Duration mutating{};    // the sum of the calls
+  Duration validating{};  // the longest call, since they overlap
+};
+
 // One term of a server as the leader that runs the controllers and the scheduler.
 class Leadership {
  public:
@@ -112,6 +118,7 @@ struct WriteContext {
   // call.
   AuditAnnotations* audit = nullptr;
   Duration* waited = nullptr;  // increased by the time in admission webhooks; like `audit`
+  WebhookLatency* webhook_latency = nullptr;  // like `audit`
   // Admission webhooks get only the time until then, after which the write fails with timeout.
   TimePoint deadline = TimePoint::max();
   // The parameters fieldManager and fieldValidation as the client sent them, for admission's

@@ -77,7 +77,17 @@ struct AuthenticationConfig {
   std::optional<AnonymousAccess> anonymous;
 };
 
-Result<AuthenticationConfig> parse_authentication(Env env, std::string_view text) {
+Result<std::unique_ptr<JwtIssuer>> make_issuer(const Access::State& state, const Value& entry,
+                                               const std::vector<std::string>& algorithms) {
+  SKIFF_TRY(auto issuer, JwtIssuer::make(state.env, entry, algorithms));
+  // The token of a deleted pod or ServiceAccount would become valid again.
+  if (issuer->url() == state.service_account_issuer)
+    return bad_request("issuer.url: must not be the issuer of ServiceAccounts, " + issuer->url());
+  return issuer;
+}
+
+Result<AuthenticationConfig> parse_authentication(const Access::State& state,
+                                                  std::string_view text) {
   SKIFF_TRY(const Value document, parse_document(text, "AuthenticationConfiguration"));
   const configv1::AuthenticationConfiguration config(document);
   const Value& entries = config.jwt().json();
@@ -87,8 +97,8 @@ Result<AuthenticationConfig> parse_authentication(Env env, std::string_view text
     SKIFF_TRY(out.anonymous, annotate(parse_anonymous(config.anonymous()), "anonymous"));
   }
   for (std::size_t i = 0; i < entries.size(); ++i) {
-    auto issuer = JwtIssuer::make(
-        env, entries[i],
+    auto issuer = make_issuer(
+        state, entries[i],
         {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"});
     if (!issuer) return annotate(issuer.error(), fmt::format("jwt[{}]", i));
     if (std::ranges::count(out.issuers, (*issuer)->url(), &JwtIssuer::url) > 0)
@@ -99,9 +109,9 @@ Result<AuthenticationConfig> parse_authentication(Env env, std::string_view text
 }
 
 Task<Result<void>> reload_authentication(Access::State* state, std::string text) {
-  SKIFF_CO_TRY(AuthenticationConfig next, parse_authentication(state->env, text));
+  SKIFF_CO_TRY(AuthenticationConfig next, parse_authentication(*state, text));
   SKIFF_CO_TRY(const AuthenticationConfig current,
-               parse_authentication(state->env, state->authentication_file.text));
+               parse_authentication(*state, state->authentication_file.text));
   if (next.anonymous != current.anonymous)
     co_return bad_request("anonymous: a change needs a restart");
   // Otherwise a wrong address or CA would lock out the users of a working configuration.
@@ -245,22 +255,22 @@ Task<void> follow_authorization_file(Access::State* state) {
 
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings) {
   state->anonymous.enabled = settings.anonymous;
+  state->service_account_issuer = settings.service_account_issuer;
   if (!settings.request_header.ca_pem.empty())
     state->request_header.emplace(*state->env.clock, settings.request_header);
   if (!settings.jwt.is_null()) {
     if (!settings.config_file.empty()) {
       co_return bad_request("--authentication-config and --oidc-... flags are mutually exclusive");
     }
-    SKIFF_CO_TRY(
-        auto issuer,
-        annotate(JwtIssuer::make(state->env, settings.jwt, settings.algorithms), "--oidc-..."));
+    SKIFF_CO_TRY(auto issuer,
+                 annotate(make_issuer(*state, settings.jwt, settings.algorithms), "--oidc-..."));
     state->issuers.push_back(std::move(issuer));
   }
   if (!settings.config_file.empty()) {
     FollowedFile& file = state->authentication_file;
     file.path = settings.config_file;
     SKIFF_CO_TRY(file.text, files::read(file.path));
-    SKIFF_CO_TRY(auto config, annotate(parse_authentication(state->env, file.text), file.path));
+    SKIFF_CO_TRY(auto config, annotate(parse_authentication(*state, file.text), file.path));
     state->issuers = std::move(config.issuers);
     state->anonymous = config.anonymous.value_or(state->anonymous);
   }
@@ -308,11 +318,7 @@ Task<Result<AuthenticatedToken>> Access::State::authenticate(std::string token,
   const auto of_server = audiences.match({});
   Result<AuthenticatedToken> out = unauthorized_error;
   const auto named = std::ranges::find(issuers, issuer, &JwtIssuer::url);
-  if (named != issuers.end() && issuer == service_account_issuer) {
-    // The token of a deleted pod or ServiceAccount would become valid again.
-    log::info("apiserver", "token rejected: the issuer of ServiceAccounts cannot be a JWT issuer",
-              {{"issuer", issuer}});
-  } else if (of_server && named != issuers.end()) {
+  if (of_server && named != issuers.end()) {
     const std::shared_ptr<JwtIssuer> jwt_issuer = *named;  // a reload may replace it meanwhile
     Result<registry::User> user = co_await jwt_issuer->authenticate(token);
     if (user) {

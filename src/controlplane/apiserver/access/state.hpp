@@ -41,7 +41,7 @@ struct Access::State {
   Env env;
   std::unique_ptr<Audit> audit;  // null: auditing is off
   AnonymousAccess anonymous;
-  std::string service_account_issuer;  // its tokens are never checked as those of `issuers`
+  std::string service_account_issuer;  // none of `issuers` may have this URL
   std::optional<RequestHeaderAuthenticator> request_header;
   std::unique_ptr<TokenWebhook> token_webhook;
   ResponseCache<AuthenticatedToken> token_cache;  // only for the server's own audiences

@@ -222,7 +222,7 @@ Result<void> authorize_document(Authorizer& authorizer, const std::vector<Permis
 
 // A plugin that asks the authorizer. It suspends only to call an authorization webhook. The
 // server's own writes, which have no user, pass.
-class PermissionPlugin final : public registry::AdmissionPlugin {
+class PermissionPlugin : public registry::AdmissionPlugin {
  public:
   using Check = std::function<Result<void>(AccessChecks&, const AdmissionRequest&)>;
   enum class Writes : std::uint8_t { changing, all };
@@ -250,6 +250,18 @@ class PermissionPlugin final : public registry::AdmissionPlugin {
   Authorizer& authorizer_;
   Check check_;
   Writes writes_;
+};
+
+class NodeRestrictionPlugin final : public PermissionPlugin {
+ public:
+  NodeRestrictionPlugin(Authorizer& authorizer, Check check)
+      : PermissionPlugin(authorizer, std::move(check), Writes::all) {}
+
+  Result<void> mutate(const AdmissionRequest& request) override {
+    const UserPtr& user = request.context->user;
+    if (!user || NodeAuthorizer::node_of(*user).empty()) return {};
+    return NodeAuthorizer::check_dropped_fields(request);
+  }
 };
 
 class NodeCertificatePlugin final : public registry::AdmissionPlugin {
@@ -370,7 +382,8 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
     return NodeAuthorizer::check_write(registry_.store(), checks, node, request, node == own_node_);
   };
   std::vector<registry::PluginEntry> out{
-      {Plugin::node_restriction, permission(restrict_node, Writes::all)},
+      {Plugin::node_restriction,
+       std::make_shared<NodeRestrictionPlugin>(authorizer_, restrict_node)},
       {Plugin::authorization,
        permission(std::bind_front(authorize_document, std::ref(authorizer_), std::cref(rules_)))},
       {Plugin::authorization,

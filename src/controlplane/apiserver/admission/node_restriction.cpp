@@ -288,6 +288,12 @@ Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
 
 }  // namespace
 
+Result<void> NodeAuthorizer::check_dropped_fields(const AdmissionRequest& r) {
+  if (!r.resource->is("", "nodes") || !corev1::Node(*r.object).spec().has_config_source())
+    return {};
+  return forbidden(r, "a node may not set its configSource");
+}
+
 Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& checks,
                                          const std::string& node, const AdmissionRequest& r,
                                          bool is_server_node) {

@@ -279,6 +279,14 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   Result<Value> response =
       co_await client_.call(hook.client_config, std::move(review), timeout, credentials);
   if (waited) *waited = std::max(*waited, env_.clock->now() - origin);  // calls can overlap
+  if (registry::WebhookLatency* latency = request.context->webhook_latency) {
+    const Duration took = env_.clock->now() - begin;
+    if (call->mutating) {
+      latency->mutating += took;
+    } else {
+      latency->validating = std::max(latency->validating, took);
+    }
+  }
   using enum AdmissionMetrics::WebhookCall::Outcome;
   const auto record = [&](auto outcome, int status) {
     metrics_.record(

@@ -5,9 +5,11 @@
 
 #include "common/json_body.hpp"
 #include "common/request_info.hpp"
+#include "common/status.hpp"
 #include "common/user_info.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/schedule.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
 #include "skiff/lib/base/ip_address.hpp"
@@ -97,8 +99,9 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
       decision_(decision),
       source_(audited.user && !audited.anonymous ? AuditSource::authenticated
                                                  : AuditSource::unauthenticated),
-      tenant_(source_ == AuditSource::authenticated ? registry::tenant_of(audited.user->name)
-                                                    : "") {
+      tenant_(source_ == AuditSource::authenticated ? registry::tenant_of(audited.user->name) : ""),
+      latency_(audited.latency),
+      unauthenticated_(audited.user == nullptr) {
   const http::Request& request = *audited.request;
   // Anybody can make a kubelet or an extension server send one, under its own identity.
   if (audited.allowed && audited.info->group == "authentication.k8s.io" &&
@@ -136,7 +139,7 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
   }
   const std::string now = format_micro_time(audit_.env_.clock->wall());
   append_event_field(fields_, "requestReceivedTimestamp", now);
-  emit(AuditStage::request_received);
+  if (!unauthenticated_) emit(AuditStage::request_received);
   if (audited.authorizer_failed) {
     annotations_.emplace("authorization.k8s.io/reason", "internal error");
   } else if (audited.user && audited.decided) {
@@ -268,7 +271,35 @@ void AuditEntry::responded(const http::Response& response, bool with_body) {
 void AuditEntry::completed() {
   if (completed_) return;
   completed_ = true;
+  if (status_.empty())
+    status_ =
+        R"({"metadata":{},"status":"Success","message":"Connection closed early","code":200})";
+  if (unauthenticated_) return emit(AuditStage::response_started);
+  annotate_latency();
   emit(AuditStage::response_complete);
+}
+
+void AuditEntry::failed(std::string_view exception) {
+  if (std::exchange(completed_, true)) return;
+  capture_status(status_response(registry::internal_error(std::string(exception))));
+  emit(AuditStage::panic);
+}
+
+void AuditEntry::annotate_latency() {
+  constexpr Duration kSlow = 500ms;
+  const Duration total = audit_.env_.clock->now() - latency_.received;
+  if (total <= kSlow) return;
+  const auto annotate = [&](std::string_view part, Duration time) {
+    if (time == Duration::zero()) return;
+    annotations_.emplace(fmt::format("apiserver.latency.k8s.io/{}", part),
+                         api::format_go_duration(time));
+  };
+  annotate("total", total);
+  annotate("authentication", latency_.authentication);
+  annotate("authorization", latency_.authorization);
+  annotate("apf-queue-wait", latency_.queue);
+  annotate("mutating-webhook", latency_.webhooks.mutating);
+  annotate("validating-webhook", latency_.webhooks.validating);
 }
 
 Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,

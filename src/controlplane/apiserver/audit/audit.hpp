@@ -11,6 +11,13 @@
 
 namespace skiff::apiserver {
 
+// Where a request has spent its time. The event of a slow request has these as annotations.
+struct RequestLatency {
+  TimePoint received;
+  Duration authentication{}, authorization{}, queue{};
+  registry::WebhookLatency webhooks;
+};
+
 // The request attributes for an audit event, collected during authorization.
 struct AuditedRequest {
   const http::Request* request = nullptr;
@@ -24,6 +31,7 @@ struct AuditedRequest {
   std::string reason;              // the authorizer's reason
   bool authorizer_failed = false;  // there is no decision
   bool anonymous = false;          // `user` stands for a client without credentials
+  RequestLatency latency;
 };
 
 // The audit events of one request. Lives until the response is complete.
@@ -42,15 +50,24 @@ class AuditEntry {
     if (!tenant_.empty()) source_ = AuditSource::authenticated;
   }
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
+  // Lets admission add to this entry, which must outlive the write.
+  void attach(registry::WriteContext& context) noexcept {
+    context.audit = &annotations_;
+    context.webhook_latency = &latency_.webhooks;
+  }
+  void set_queue_time(Duration time) noexcept { latency_.queue = time; }
   // Records the response header and, if `with_body`, the body.
   void responded(const http::Response& response, bool with_body);
+  // The first call of either ends the entry. failed() is for a handler that has thrown.
   void completed();
+  void failed(std::string_view exception);
 
  private:
   // Returns at most `limit` bytes of valid UTF-8, and marks the event if that is not all.
   std::string_view bounded(std::string_view text SKIFF_LIFETIMEBOUND, std::size_t limit);
   std::size_t max_text_bytes() const;
   void add_reference_field(std::string_view name, std::string_view value);
+  void annotate_latency();
   void emit(AuditStage stage);
   void capture_status(const http::Response& response);
   void set_body(std::string_view field, const Result<void>& parsed, api::Value body);
@@ -64,6 +81,8 @@ class AuditEntry {
   std::string reference_;         // objectRef, also unclosed; "" if there is none
   std::string status_;            // responseStatus as JSON, once it is known
   registry::AuditAnnotations annotations_;
+  RequestLatency latency_;
+  bool unauthenticated_;   // has a single event, as upstream
   bool has_name_ = false;  // in the URL
   bool truncated_ = false;
   bool has_request_object_ = false;

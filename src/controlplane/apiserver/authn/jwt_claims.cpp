@@ -35,25 +35,11 @@ Result<Program> compile(std::string_view text, const std::string& field, std::st
   return std::move(checked->program);
 }
 
-// Extends `schema` to the objects in `value`. CEL then unescapes the names of their fields.
-Value with_objects_of(const Value& schema, const Value& value) {
-  Value out = schema.is_object() ? schema : Value::object();
-  const auto extend = [&](const char* keyword, const Value& part) {
-    out.set(keyword, with_objects_of(std::as_const(out)[keyword], part));
-  };
-  if (value.is_object()) out.set("properties", Value::object());
-  for (const api::Member& m : value.members()) extend("additionalProperties", m.value);
-  for (const Value& item : value.items()) extend("items", item);
-  return out;
-}
-
 // As upstream, claims.kubernetes__dot__io is the claim "kubernetes.io".
 Result<Value> evaluate(const Program& program, const char* variable, const Value& document) {
   api::cel::Bindings bindings;
   bindings.documents.emplace(variable, &document);
-  const bool has_escapes = program.text().find("__") != std::string::npos;
-  const Value schema = has_escapes ? with_objects_of(Value(), document) : Value();
-  if (has_escapes) bindings.schema = &schema;
+  bindings.escaped_keys = true;
   return program.evaluate(bindings);
 }
 

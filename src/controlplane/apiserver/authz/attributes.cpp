@@ -39,7 +39,8 @@ void Attributes::narrow(std::string_view labels, std::string_view fields) {
 Error forbidden_error(const User& user, const Attributes& a) {
   if (!a.is_resource) {
     return {Code::forbidden,
-            "forbidden: User \"" + user.name + "\" cannot " + a.verb + " path \"" + a.path + "\""};
+            "forbidden: User \"" + user.name + "\" cannot " + a.verb + " path \"" + a.path + "\"",
+            std::make_shared<ErrorDetails>()};
   }
   std::string qualified = a.resource;
   if (!a.group.empty()) qualified += "." + a.group;

@@ -142,8 +142,8 @@ bool NodeAuthorizer::may_access_pod(const std::string& node, const Attributes& a
   if (pod && corev1::Pod(pod->root()).spec().node_name() == node) return true;
   // Here a name can match in every namespace, or a pod that is created later.
   if (a.verb == "list" || a.verb == "watch") return a.node_name == node || has_network_policies();
-  // Access to a nonexistent pod is allowed, so that the response is NotFound.
-  return a.name.empty() ? a.verb == "create" : !pod;
+  // A kubelet stops writing to a deleted pod when the response is NotFound.
+  return a.name.empty() ? a.verb == "create" : !pod && !is_read(a);
 }
 
 // NetworkPolicies select pods on any node, so nodes may read all pods if a policy exists.

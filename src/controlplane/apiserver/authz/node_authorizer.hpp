@@ -35,6 +35,8 @@ class NodeAuthorizer {
   // Returns true if the requested object is related to `node`. The role must already allow `a`.
   bool is_related(const std::string& node, const Attributes& a);
 
+  // Checks the fields of a node's write that are dropped before check_write() sees it.
+  static Result<void> check_dropped_fields(const registry::AdmissionRequest& request);
   // Checks that `node` may make this change. `is_server_node` means that it is this server's own
   // node, which may label itself as such.
   static Result<void> check_write(store::Store& store, AccessChecks& checks,

@@ -66,7 +66,9 @@ std::string status_json(const Error& error) {
   if (!reason.empty()) status.set_reason(reason);
   if (error.details) {
     auto details = details_of(*error.details);
-    if (!details.json().empty()) status.set_details(std::move(details));
+    // Hidden causes alone are no details.
+    if (!details.json().empty() || error.details->causes.empty())
+      status.set_details(std::move(details));
   }
   status.set_code(code);
   return api::to_json(doc);
@@ -85,13 +87,14 @@ http::Response status_response(const Error& error) {
 }
 
 Error request_timed_out() {
-  return {Code::timeout,
-          "Timeout: the server was unable to return a response in the time allotted"};
+  return {Code::timeout, "Timeout: the server was unable to return a response in the time allotted",
+          std::make_shared<ErrorDetails>()};
 }
 
 Error method_not_allowed() {
   return {Code::method_not_allowed,
-          "the server does not allow this method on the requested resource"};
+          "the server does not allow this method on the requested resource",
+          std::make_shared<ErrorDetails>()};
 }
 
 Error not_found_path() {

@@ -34,6 +34,14 @@ void set_route_attributes(Context& c) {
   c.route_attributes = std::make_unique<const Attributes>(c.route->attributes(c.request));
 }
 
+// Health checks are never refused.
+Result<void> begin_activity(Context& c) {
+  const RequestInfo& info = c.info;
+  if (!info.is_resource && is_public_path(info.path)) return {};
+  return c.activity.emplace(c.real_user, info.verb, info.is_resource ? info.resource : info.path)
+      .check();
+}
+
 // Returns the client's Audit-ID, truncated to 64 bytes, or a new one.
 std::string audit_id_of(const http::Request& request, Random& random) {
   const std::string_view given = request.headers.get("Audit-ID");
@@ -58,6 +66,7 @@ std::unique_ptr<AuditEntry> begin_audit(Access* access, const Context& c,
   audited.allowed = allowed.has_value();
   audited.reason = c.reason;
   audited.authorizer_failed = c.user && !allowed && allowed.error().code == Code::internal;
+  audited.latency = {c.received, c.access.authentication, c.access.authorization};
   return audit->begin(audited);
 }
 
@@ -177,7 +186,13 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
   co_await entry->capture_request(&context->request, &context->info, user_name);
   context->audit = entry.get();
   AuditedExchange audited_exchange(*exchange, *entry);
-  co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
+  try {
+    co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));
+  } catch (const std::exception& e) {
+    const auto* system = dynamic_cast<const boost::system::system_error*>(&e);
+    if (!system || system->code() != asio::error::operation_aborted) entry->failed(e.what());
+    throw;
+  }
 }
 
 Task<void> FilterChain::dispatch_tracked(std::unique_ptr<Context> context, http::Exchange* exchange,
@@ -194,6 +209,7 @@ Task<void> FilterChain::dispatch(std::unique_ptr<Context> context, http::Exchang
                                  Result<void> allowed) {
   if (context->legacy_token.secret)
     return dispatch_tracked(std::move(context), exchange, std::move(allowed));
+  if (allowed) allowed = begin_activity(*context);
   if (!allowed) return reject(std::move(context), exchange, allowed.error());
   if (context->real_user != Authenticator::anonymous()) exchange->mark_authenticated();
   context->exchange = exchange;

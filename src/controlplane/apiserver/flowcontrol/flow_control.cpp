@@ -1,9 +1,10 @@
 #include "flowcontrol/flow_control.hpp"
-#include "skiff/api/views/flowcontrol.hpp"
+#include "skiff/api/editors/flowcontrol.hpp"
 
 #include <algorithm>
 #include <cmath>
 
+#include "skiff/api/mandatory_flow_control.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 
 namespace skiff::apiserver {
@@ -182,11 +183,12 @@ void FlowControl::rebuild() {
   }
   // The catch-all level always exists, even before the defaults are written.
   if (!levels.contains(kCatchAll)) {
-    PriorityLevel level;
-    level.name = kCatchAll;
-    level.shares = 5;
-    level.waiting = std::make_unique<FairQueues>(FairQueues::Shape());
-    add(std::move(level));
+    using namespace api::flowcontrolv1;
+    const api::SpecsByName specs = api::mandatory_priority_level_specs();
+    api::Document<PriorityLevelConfiguration> level;
+    level.edit().set_spec(PriorityLevelConfigurationSpec(specs.at(kCatchAll)));
+    level.edit().metadata().set_name(kCatchAll);
+    add(PriorityLevel::parse(level->json()));
   }
   std::vector<PriorityLevel*> all;
   for (const auto& [name, level] : levels) all.push_back(level.get());

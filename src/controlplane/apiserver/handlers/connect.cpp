@@ -82,7 +82,7 @@ Task<Result<Value>> admit_connection(registry::Registry* registry, Context* c) {
   registry::WriteContext context;
   context.user = c->user;
   context.warnings = &c->warnings;
-  if (c->audit) context.audit = &c->audit->annotations();
+  if (c->audit) c->audit->attach(context);
   SKIFF_CO_TRY(Value options, options_document(*c));
   co_return co_await registry->admit_unstored(registry::Operation::connect, target_of(*c),
                                               std::move(options), std::move(context));

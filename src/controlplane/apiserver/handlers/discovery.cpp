@@ -21,18 +21,8 @@ std::string aggregated_type(std::string_view version) {
          ";as=APIGroupDiscoveryList";
 }
 
-struct Version {
-  std::string name;
-  int priority = 0;
-  std::vector<const api::Resource*> resources;
-  Value remote;  // an aggregated server's APIVersionDiscovery; null if local
-};
-
-struct Group {
-  std::string name;
-  int priority = 0;
-  std::vector<Version> versions;  // the preferred one first
-};
+using Version = Discovery::Version;
+using Group = Discovery::Group;
 
 // Returns the group and version priorities. metrics.k8s.io gets those that metrics-server uses.
 std::pair<int, int> default_priority(const api::Resource& r) {
@@ -189,6 +179,34 @@ Value aggregated(const std::vector<Group>& all, bool core, std::string_view vers
   return doc;
 }
 
+// Null if `path` has no local document.
+Value legacy_document(const std::vector<Group>& all, std::string_view path) {
+  if (path == "/api") {
+    api::Document<api::metav1::APIVersions> versions;
+    versions.edit().set_kind("APIVersions").versions().add("v1");
+    versions.edit().server_address_by_client_cidrs().reset();
+    return std::move(versions).release();
+  }
+  if (path == "/apis") {
+    api::Document<api::metav1::APIGroupList> list;
+    list.edit().set_kind("APIGroupList").set_api_version("v1").groups().reset();
+    for (const Group& g : all) {
+      if (!g.name.empty()) list.edit().groups().add(legacy_group(g, false));
+    }
+    return std::move(list).release();
+  }
+  const bool core = path.starts_with("/api/");
+  if (!core && !path.starts_with("/apis/")) return {};
+  path.remove_prefix(core ? sizeof("/api") - 1 : sizeof("/apis/") - 1);
+  const std::string_view name = path.substr(0, path.find('/'));
+  const auto g = std::ranges::find(all, name, &Group::name);
+  if (g == all.end() || name.empty() != core) return {};
+  if (path == name) return legacy_group(*g, true).release();
+  const auto v = std::ranges::find(g->versions, path.substr(name.size() + 1), &Version::name);
+  if (v == g->versions.end() || !v->remote.is_null()) return {};
+  return legacy_list(g->name, v->name, v->resources);
+}
+
 // The version of aggregated discovery that the client prefers, or "" for legacy discovery.
 std::string wanted_version(const http::Request& request) {
   for (const http::MediaRange& range : http::parse_accept(request.headers.get("Accept"))) {
@@ -208,12 +226,9 @@ void Discovery::refresh() {
   const std::uint64_t input_generation =
       catalog_.generation() + aggregator_.generation() + remote_.generation();
   if (generation_ == input_generation) return;
-  generation_ = input_generation;
   documents_.clear();
-  aggregated_.clear();
-  const std::vector<api::ResourcePtr> resources = catalog_.all();
   std::vector<Group> all;
-  for (const api::ResourcePtr& r : resources) {
+  for (const api::ResourcePtr& r : catalog_.all()) {
     const ApiServicePtr api_service = aggregator_.find(r->group, r->version);
     if (api_service && api_service->client) continue;
     const auto priority =
@@ -229,47 +244,33 @@ void Discovery::refresh() {
         remote_.version(*remote_service);
   }
   sort(all);
-  const auto add = [](auto& into, std::string path, const Value& doc) {
-    std::string json = api::to_json(doc);
-    std::string etag = "\"" + pki::sha256_hex(json) + "\"";
-    into.emplace(std::move(path), Document{http::Buffer(std::move(json)), std::move(etag)});
-  };
-  api::Document<api::metav1::APIVersions> versions;
-  versions.edit().set_kind("APIVersions").versions().add("v1");
-  versions.edit().server_address_by_client_cidrs().reset();
-  add(documents_, "/api", versions.json());
-  api::Document<api::metav1::APIGroupList> group_list;
-  group_list.edit().set_kind("APIGroupList").set_api_version("v1").groups().reset();
-  for (const Group& g : all) {
-    const bool core = g.name.empty();
-    const std::string base = core ? "/api" : "/apis/" + g.name;
-    if (!core) {
-      group_list.edit().groups().add(legacy_group(g, false));
-      add(documents_, base, legacy_group(g, true).json());
-    }
-    for (const Version& v : g.versions) {
-      if (!v.remote.is_null()) continue;  // served by an aggregated API server
-      add(documents_, base + "/" + v.name, legacy_list(g.name, v.name, v.resources));
-    }
-  }
-  add(documents_, "/apis", group_list.json());
-  for (const std::string_view version : {"v2", "v2beta1"}) {
-    add(aggregated_, "/api " + std::string(version), aggregated(all, true, version));
-    add(aggregated_, "/apis " + std::string(version), aggregated(all, false, version));
-  }
+  groups_ = std::move(all);
+  generation_ = input_generation;
+}
+
+const Discovery::Document* Discovery::find_or_build(std::string_view path,
+                                                    const std::string& version) {
+  refresh();
+  Key key(path, version);
+  if (const auto it = documents_.find(key); it != documents_.end()) return &it->second;
+  const Value doc = version.empty() ? legacy_document(groups_, path)
+                                    : aggregated(groups_, path == "/api", version);
+  if (doc.is_null()) return nullptr;
+  std::string json = api::to_json(doc);
+  std::string etag = "\"" + pki::sha256_hex(json) + "\"";
+  Document built{http::Buffer(std::move(json)), std::move(etag)};
+  return &documents_.emplace(std::move(key), std::move(built)).first->second;
 }
 
 std::optional<http::Response> Discovery::make_response(const http::Request& request) {
-  refresh();
   std::string_view path = request.path;
   while (path.size() > 1 && path.ends_with('/')) path.remove_suffix(1);
   const std::string version =
       path == "/api" || path == "/apis" ? wanted_version(request) : std::string();
   const bool aggregate = !version.empty();
-  const auto& documents = aggregate ? aggregated_ : documents_;
-  const auto at = documents.find(aggregate ? std::string(path) + " " + version : std::string(path));
-  if (at == documents.end()) return std::nullopt;
-  const Document& document = at->second;
+  const Document* found = find_or_build(path, version);
+  if (found == nullptr) return std::nullopt;
+  const Document& document = *found;
   http::Response response;
   if (request.headers.get("If-None-Match") == document.etag) {
     response.status = 304;

@@ -19,6 +19,10 @@ Attributes history_attributes(const Attributes& read) {
           .name = read.name};
 }
 
+store::Range key_of_namespace(const std::string& ns) {
+  return registry::key_range({api::find_resource("", "v1", "namespaces"), "", ns, ""});
+}
+
 }  // namespace
 
 // Uses the times in the log, so that neither a restart nor a lack of writes affects the result.
@@ -36,8 +40,7 @@ Task<Result<store::Revision>> HistoryAccess::end_of_predecessors(std::string ns,
                                                                  store::Revision after) {
   if (ns.empty()) co_return store::Revision{0};
   store::Store& store = registry_.store();
-  const registry::Target target{api::find_resource("", "v1", "namespaces"), "", ns, ""};
-  store::Range key = registry::key_range(target);
+  store::Range key = key_of_namespace(ns);
   const Result<store::ItemPtr> current = store.get(key.begin);
   const store::Revision end = current ? (*current)->created - 1 : store.revision();
   if (end <= after) co_return store::Revision{0};
@@ -58,6 +61,8 @@ Task<Result<bool>> HistoryAccess::allows(const Context* c, store::Revision revis
     // Like upstream's watch cache, resume from any age if the collection has been idle.
     is_recent = co_await changed_only_recently(registry::key_range(target_of(*c)), revision);
   }
+  // The history of another namespace may begin later than that of this one.
+  if (a.verb != "watch" && !is_recent && is_recent.error().code == Code::expired) is_recent = false;
   SKIFF_CO_TRY(const bool recent, std::move(is_recent));
   SKIFF_CO_TRY(const store::Revision predecessors_end,
                co_await end_of_predecessors(a.ns, revision));
@@ -89,13 +94,22 @@ Task<Result<void>> HistoryAccess::check_watch(const Context* c, store::Revision 
 
 Task<Result<store::Revision>> HistoryAccess::visible_after(const Context* c) {
   Attributes a = attributes_of(*c);
+  if (a.ns.empty()) co_return store::Revision{0};
+  const store::Store& store = registry_.store();
+  const store::Range key = key_of_namespace(a.ns);
   Result<store::Revision> end = Error{Code::expired, ""};
+  store::Revision oldest = -1;
   // Compaction can overtake the read.
-  for (store::Revision oldest = -1; !end && oldest < registry_.store().compacted();) {
-    oldest = registry_.store().compacted();
+  while (!end && oldest < store.compacted_in(key)) {
+    oldest = store.compacted_in(key);
     end = co_await end_of_predecessors(a.ns, oldest);
   }
-  if (!end || *end == 0) co_return end;
+  if (!end) co_return end;
+  if (*end == 0) {
+    // The objects of an earlier namespace can outlast its own history.
+    const Result<store::ItemPtr> current = store.get(key.begin);
+    co_return current ? std::min(oldest, (*current)->created - 1) : oldest;
+  }
   a.ns.clear();
   const Authorization everywhere = co_await authorizer_.authorize(c->user.get(), &a);
   co_return everywhere.allowed() ? 0 : *end;

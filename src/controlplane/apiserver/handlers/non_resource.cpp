@@ -6,6 +6,7 @@
 #include "skiff/api/editors/server.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -131,7 +132,7 @@ Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value
   const std::string_view path = c.info.path;
   if (path == "/version" || path == "/version/") return version(c);
   if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
-  if (path == "/metrics") return metrics_response(env_.metrics->render());
+  if (path == "/metrics") return metrics_response(env_.metrics->render() + render_accounts());
   if (tokens_ && path == "/.well-known/openid-configuration") {
     return json_text_response(openid_configuration(*tokens_));
   }

@@ -202,7 +202,7 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
   w.user = c.user;
   w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
-  if (c.audit) w.audit = &c.audit->annotations();
+  if (c.audit) c.audit->attach(w);
   w.waited = &c.waited;
   constexpr Duration kMaxWriteTime = 34s;  // as upstream, but not for a whole collection
   w.deadline = c.deadline;

@@ -30,14 +30,14 @@ Result<http::Response> component_statuses(Context& c, store::Revision revision, 
 }
 
 // Sets c.deadline. It limits only the calls of webhooks, because all else takes little time.
-Result<void> read_timeout(Context& c) {
-  constexpr Duration kMaxTimeout = 1h;
+Result<void> read_timeout(Context& c, Duration longest) {
+  c.deadline = c.received + longest;
   const std::string* text = c.request.query.find("timeout");
   if (text == nullptr || text->empty()) return {};
   const auto parsed = api::parse_go_duration(*text);
   if (!parsed)
     return bad_request("invalid timeout specified in the request URL - " + parsed.error().message);
-  if (*parsed > Duration::zero()) c.deadline = c.received + std::min(*parsed, kMaxTimeout);
+  if (*parsed > Duration::zero()) c.deadline = c.received + std::min(*parsed, longest);
   return {};
 }
 
@@ -117,7 +117,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
     if (is_long_running(c)) return serve_long_running(std::move(context), exchange);
   }
   Result<void> valid = check_query_of_write(c.request);
-  if (valid) valid = read_timeout(c);
+  if (valid) valid = read_timeout(c, request_timeout_);
   if (!valid) return reject(std::move(context), exchange, valid.error());
   return serve(std::move(context), exchange);
 }
@@ -131,12 +131,13 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
   const TimePoint queued = env_.clock->now();
   const auto seat = co_await acquire_seat(&flow_control_, &c);
   c.waited = env_.clock->now() - queued;
+  if (c.audit) c.audit->set_queue_time(c.waited);
   if (!seat) {
     metrics_.record_termination(429);
     co_return co_await reject(std::move(context), exchange, seat.error());
   }
   Result<http::Response> result = Error{};
-  if (c.deadline != TimePoint::max() && may_call_conversion_webhook(c)) {
+  if (may_call_conversion_webhook(c)) {
     auto outcome = co_await race_for(serve_resource(&c), env_.clock->sleep_until(c.deadline));
     result = outcome ? std::move(*outcome) : request_timed_out();
   } else if (c.info.is_resource) {
@@ -188,6 +189,8 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
     const auto session = co_await handlers_.watch.begin(c.get(), exchange);
     *seat = FlowControl::Seat();
     if (session) {
+      const std::string resource = c->info.resource;
+      const RequestActivity activity(c->real_user, "watch", resource);
       c.reset();
       co_await WatchHandler::run(session->get());
       co_return;

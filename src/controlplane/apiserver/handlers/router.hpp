@@ -34,12 +34,13 @@ struct Handlers {
 class Router {
  public:
   Router(Env env, registry::Registry& registry, FlowControl& flow_control, RequestMetrics& metrics,
-         Handlers& handlers)
+         Handlers& handlers, Duration request_timeout)
       : env_(env),
         registry_(registry),
         flow_control_(flow_control),
         metrics_(metrics),
-        handlers_(handlers) {}
+        handlers_(handlers),
+        request_timeout_(request_timeout) {}
 
   // Not a coroutine: returns the task that serves the request.
   Task<void> route(std::unique_ptr<Context> context, http::Exchange* exchange);
@@ -59,6 +60,7 @@ class Router {
   FlowControl& flow_control_;
   RequestMetrics& metrics_;
   Handlers& handlers_;
+  Duration request_timeout_;
   std::vector<std::pair<std::string, http::Handler*>> mounts_;  // by path prefix
 };
 

@@ -1,5 +1,7 @@
 #include "openapi/documents.hpp"
 
+#include <set>
+
 #include "openapi/merge.hpp"
 #include "openapi/protobuf.hpp"
 #include "skiff/api/crd.hpp"
@@ -56,7 +58,7 @@ class V2Encoder {
 
   void add(const Value& part) {
     if (encoding_ == Encoding::protobuf) {
-      std::ranges::move(to_protobuf(Dialect::v2, part), std::back_inserter(messages_));
+      std::ranges::move(to_protobuf(Dialect::v2, part, yaml_), std::back_inserter(messages_));
     } else {
       add_members(paths_, part["paths"]);
       add_members(definitions_, part["definitions"]);
@@ -89,6 +91,7 @@ class V2Encoder {
   }
 
   Encoding encoding_;
+  YamlCache yaml_;
   http::Buffers messages_, paths_, definitions_;
 };
 
@@ -105,10 +108,17 @@ Value v3_document(const Contents& contents) {
 }
 
 http::Buffers encode_v2_document(Contents contents, std::vector<Value> others, Encoding encoding) {
-  Value base = Value::object();
+  V2Encoder encoder(encoding);
+  // A path that is null in `base` has been encoded already.
+  Value base =
+      Value::object({{"paths", paths_with_endpoints(Dialect::v2, {}, contents.endpoints)}});
+  for (const api::ResourcePtr& r : contents.resources) {
+    if (r->custom) continue;
+    const Value part = Value::object({{"paths", paths(Dialect::v2, {&r, 1})}});
+    encoder.add(part);
+    for (const api::Member& path : part["paths"].members()) base.member("paths").member(path.name);
+  }
   base.set("definitions", built_in_definitions(Dialect::v2, contents));
-  std::erase_if(contents.resources, [](const auto& r) { return r->custom != nullptr; });
-  base.set("paths", paths_with_endpoints(Dialect::v2, contents.resources, contents.endpoints));
   for (Value& other : others) merge(base, std::move(other));
   // These are merged like another server's, which renames them.
   std::erase_if(contents.custom, [&](const auto& custom) {
@@ -116,12 +126,16 @@ http::Buffers encode_v2_document(Contents contents, std::vector<Value> others, E
     merge(base, v2_part(custom, definitions(Dialect::v2, types_of({&custom.first, 1}))));
     return true;
   });
-  V2Encoder encoder(encoding);
-  encoder.add(base);
+  std::set<std::string, std::less<>> taken;
+  for (const api::Member& path : base["paths"].members()) taken.emplace(path.name);
+  std::erase_if(base.member("paths").mutable_members(),
+                [](const api::Member& path) { return path.value.is_null(); });
+  encoder.add(std::exchange(base, Value()));
   for (const auto& custom : contents.custom) {
     Value part = v2_part(custom, Value::object());
-    std::erase_if(part.member("paths").mutable_members(),
-                  [&](const api::Member& path) { return base["paths"].has(path.name); });
+    std::erase_if(part.member("paths").mutable_members(), [&](const api::Member& path) {
+      return taken.contains(std::string_view(path.name));
+    });
     encoder.add(part);
   }
   return std::move(encoder).finish(Value::object(

@@ -18,8 +18,9 @@ struct Contents {
 api::Value v3_document(const Contents& contents);
 
 // `encoding` is json or protobuf.
-// `others`: the v2 documents of other API servers, to be part of this one. Holds the schema of only
-// one custom resource at a time, because a document takes many times the memory of its encoding.
+// `others`: the v2 documents of other API servers, to be part of this one. Holds the paths of only
+// one resource at a time, and the schema of one custom resource, because a document takes many
+// times the memory of its encoding.
 http::Buffers encode_v2_document(Contents contents, std::vector<api::Value> others,
                                  Encoding encoding);
 

@@ -45,7 +45,8 @@ Result<Encoding> negotiate_encoding(Dialect dialect, const http::Request& reques
 
 http::Buffers encode_v3(const Value& document, Encoding encoding) {
   if (encoding == Encoding::json) return {api::to_json(document)};
-  return openapi::to_protobuf(Dialect::v3, document);
+  openapi::YamlCache cache;
+  return openapi::to_protobuf(Dialect::v3, document, cache);
 }
 
 http::Response not_modified(const std::string& etag) {

@@ -1,7 +1,6 @@
 #include "openapi/protobuf.hpp"
 
 #include <span>
-#include <unordered_map>
 
 #include "serializer/protobuf_writer.hpp"
 
@@ -209,6 +208,8 @@ constexpr Message kDocument{kDocumentRows, 9};
 // Recursion follows documents that this server made, or schemas whose depth it has bounded.
 class DocumentWriter {
  public:
+  explicit DocumentWriter(YamlCache& cache) : yaml_by_json_(cache) {}
+
   void message(const Message& m, const Value& v) {
     if (!m.or_reference) return fields(m, v);
     const Value* reference = v.find("$ref");
@@ -312,13 +313,13 @@ class DocumentWriter {
   }
 
   protobuf::Writer out_;
-  std::unordered_map<std::string, std::string> yaml_by_json_;
+  YamlCache& yaml_by_json_;
 };
 
 }  // namespace
 
-http::Buffers to_protobuf(Dialect dialect, const Value& document) {
-  DocumentWriter writer;
+http::Buffers to_protobuf(Dialect dialect, const Value& document, YamlCache& cache) {
+  DocumentWriter writer(cache);
   writer.message(dialect == Dialect::v2 ? kDocument : v3::kDocument, document);
   return writer.take();
 }

@@ -2,6 +2,7 @@
 #include "printers/printers.hpp"
 
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/lib/base/seconds.hpp"
@@ -37,10 +38,8 @@ struct Summary {
 
 // Returns false if the pod is still waiting for this init container.
 bool summarize_init_container(corev1::Pod pod, std::size_t index, corev1::ContainerStatus status,
-                              Summary& s) {
+                              bool sidecar, Summary& s) {
   const auto inits = pod.spec().init_containers();
-  const bool sidecar =
-      api::is_sidecar(inits.find_if([&](auto c) { return c.name() == status.name(); }));
   s.restarts.add(status);
   if (sidecar) s.sidecar_restarts.add(status);
   const auto terminated = status.state().terminated();
@@ -95,8 +94,10 @@ Summary summarize(corev1::Pod pod) {
   }
   bool initializing = false;
   const auto inits = status.init_container_statuses();
+  const api::ByName specs(pod.spec().init_containers());
   for (std::size_t i = 0; i < inits.size() && !initializing; ++i) {
-    initializing = !summarize_init_container(pod, i, inits[i], s);
+    const bool sidecar = api::is_sidecar(specs[inits[i].name()]);
+    initializing = !summarize_init_container(pod, i, inits[i], sidecar, s);
   }
   if (!initializing || api::is_condition_true(pod, "Initialized")) summarize_containers(pod, s);
   if (pod.deleting() && status.reason() == "NodeLost") {

@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "authn/authenticate.hpp"
 #include "serializer/negotiation.hpp"
 #include "serializer/protobuf.hpp"
 #include "serializer/response_encoder.hpp"
@@ -118,6 +119,10 @@ void finish_response(Context& c, http::Response& response) {
   if (!response.headers.has("Cache-Control")) {
     response.headers.add("Cache-Control", "no-cache, private");
   }
+  // As upstream, because HTTP/2 is costly to serve (CVE-2023-44487). The server sends GOAWAY.
+  const bool is_http2 = c.request.version == http::Version::http2;
+  if (is_http2 && (!c.real_user || c.real_user == Authenticator::anonymous()))
+    response.headers.set("Connection", "close");
   if (c.stale) {
     response.headers.add("Skiff-Stale", "true");
     c.warnings.emplace_back("this response may be stale: the server has no quorum");

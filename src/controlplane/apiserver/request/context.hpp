@@ -3,6 +3,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,6 +12,7 @@
 #include "common/request_info.hpp"
 #include "common/status.hpp"
 #include "flowcontrol/flow_control.hpp"
+#include "request/request_activity.hpp"
 #include "skiff/controlplane/apiserver/attributes.hpp"
 
 namespace skiff::apiserver {
@@ -24,7 +26,7 @@ struct Context {
   http::Request request;
   http::Exchange* exchange = nullptr;  // set once the request is authorized
   TimePoint received;
-  TimePoint deadline = TimePoint::max();  // from ?timeout=
+  TimePoint deadline = TimePoint::max();  // see ?timeout=; none if it is long-running
   Duration waited{};  // in the queues of flow control, and for admission webhooks
   RequestInfo info;
   const Route* route = nullptr;  // null for other paths
@@ -47,7 +49,8 @@ struct Context {
   bool stale = false;  // served from the local copy because there is no quorum
   std::vector<std::string> warnings;
   std::string audit_id;
-  AuditEntry* audit = nullptr;  // null if not audited
+  AuditEntry* audit = nullptr;              // null if not audited
+  std::optional<RequestActivity> activity;  // once it is authorized, except for a public path
 };
 
 registry::Target target_of(const Context& c);

@@ -3,6 +3,7 @@
 #include "controller.hpp"
 #include "objects.hpp"
 #include "skiff/api/editors/flowcontrol.hpp"
+#include "skiff/api/mandatory_flow_control.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::controllers {
@@ -27,16 +28,14 @@ struct Level {
   std::string_view name;
   int shares;
   int lendable_percent;
-  int queues;  // 0: reject requests that get no seat
+  int queues;
   int hand_size;
-  bool mandatory = false;
 };
 
 constexpr Level kDefaultLevels[] = {
-    {"catch-all", 5, 0, 0, 0, true},    {"system", 30, 33, 64, 6},
-    {"node-high", 40, 25, 64, 6},       {"leader-election", 10, 0, 16, 4},
-    {"workload-high", 40, 50, 128, 6},  {"workload-low", 100, 90, 128, 6},
-    {"global-default", 20, 50, 128, 6},
+    {"system", 30, 33, 64, 6},         {"node-high", 40, 25, 64, 6},
+    {"leader-election", 10, 0, 16, 4}, {"workload-high", 40, 50, 128, 6},
+    {"workload-low", 100, 90, 128, 6}, {"global-default", 20, 50, 128, 6},
 };
 
 struct Schema {
@@ -49,7 +48,6 @@ struct Schema {
   // group, "c" in scopes stands for cluster scope.
   std::string_view resources;
   std::string_view paths;  // "verbs urls"; "" for none
-  bool mandatory = false;
 };
 
 constexpr std::string_view kAllSubjects = "Group:system:unauthenticated,Group:system:authenticated";
@@ -57,8 +55,6 @@ constexpr std::string_view kAll = "* * * c";
 constexpr std::string_view kAnyPath = "* *";
 
 constexpr Schema kDefaultSchemas[] = {
-    {"exempt", "exempt", 1, "", "Group:system:masters", kAll, kAnyPath, true},
-    {"catch-all", "catch-all", 10000, "ByUser", kAllSubjects, kAll, kAnyPath, true},
     {"probes", "exempt", 2, "", kAllSubjects, "", "get /healthz,/readyz,/livez"},
     {"system-leader-election", "leader-election", 100, "ByUser",
      "User:system:kube-controller-manager,User:system:kube-scheduler,Account:kube-system/*",
@@ -91,6 +87,17 @@ auto add_default(FlowDefaults<T>& defaults, std::string_view name, bool mandator
   entry.mandatory = mandatory;
   entry.object.edit().metadata().set_name(name).annotations().set(kAutoUpdate, "true");
   return entry.object.edit().spec();
+}
+
+template <class T>
+FlowDefaults<T> mandatory_defaults(const api::SpecsByName& specs) {
+  using Spec = decltype(std::declval<T>().spec());
+  FlowDefaults<T> out;
+  for (const auto& [name, spec] : specs) {
+    add_default(out, name, true);
+    out[name].object.edit().set_spec(Spec(spec));
+  }
+  return out;
 }
 
 void set_subject(Editor<flowcontrolv1::Subject> subject, std::string_view text) {
@@ -142,18 +149,17 @@ bool is_auto_updated(api::ObjectView present) {
 FlowDefaults<PriorityLevel> default_priority_levels() {
   using flowcontrolv1::LimitResponseType;
   using flowcontrolv1::PriorityLevelEnablement;
-  FlowDefaults<PriorityLevel> out;
+  auto out = mandatory_defaults<PriorityLevel>(api::mandatory_priority_level_specs());
   const auto exempt = add_default(out, "exempt", true).set_type(PriorityLevelEnablement::kExempt);
   exempt.exempt().set_nominal_concurrency_shares(0).set_lendable_percent(0);
   for (const Level& level : kDefaultLevels) {
-    const auto response = add_default(out, level.name, level.mandatory)
+    const auto response = add_default(out, level.name, false)
                               .set_type(PriorityLevelEnablement::kLimited)
                               .limited()
                               .set_nominal_concurrency_shares(level.shares)
                               .set_lendable_percent(level.lendable_percent)
                               .limit_response();
-    response.set_type(level.queues == 0 ? LimitResponseType::kReject : LimitResponseType::kQueue);
-    if (level.queues == 0) continue;
+    response.set_type(LimitResponseType::kQueue);
     response.queuing()
         .set_queues(level.queues)
         .set_hand_size(level.hand_size)
@@ -163,9 +169,9 @@ FlowDefaults<PriorityLevel> default_priority_levels() {
 }
 
 FlowDefaults<FlowSchema> default_flow_schemas() {
-  FlowDefaults<FlowSchema> out;
+  auto out = mandatory_defaults<FlowSchema>(api::mandatory_flow_schema_specs());
   for (const Schema& schema : kDefaultSchemas) {
-    const auto spec = add_default(out, schema.name, schema.mandatory);
+    const auto spec = add_default(out, schema.name, false);
     spec.set_matching_precedence(schema.precedence);
     spec.priority_level_configuration().set_name(schema.level);
     if (!schema.distinguisher.empty()) {

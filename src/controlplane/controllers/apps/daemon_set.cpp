@@ -92,6 +92,7 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   Outcome outcome;
   // Skip a terminating DaemonSet, whose revisions may already be deleted.
   if (!set || set->deleting()) {
+    failures_.erase(key);
     tallies_.erase(key);
     co_return outcome;
   }

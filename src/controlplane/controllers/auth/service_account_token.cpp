@@ -1,6 +1,7 @@
 // The ServiceAccount token controller: fills Secrets of type kubernetes.io/service-account-token
 // with a long-lived token ("Manually create an API token for a ServiceAccount").
 #include "controller.hpp"
+#include "lost_dependency.hpp"
 #include "objects.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -47,6 +48,8 @@ class TokenController final : public LoopController {
     if (secret->deleting()) co_return outcome;
     SKIFF_CO_TRY(const auto account, co_await account_of(secret));
     if (!is_token_of(*secret, *account)) {
+      const std::string name = secret->annotations()[kAccountNameAnnotation];
+      if (has_lost<corev1::ServiceAccount>(*secret, name)) co_return outcome;
       SKIFF_CO_CHECK(co_await secrets_.remove(secret, &outcome));
       co_return outcome;
     }

@@ -272,15 +272,17 @@ class HpaController final : public LoopController {
         period_(options.autoscaler_period) {
     index_by_label(pods_);
     reconciles(autoscalers_, when::changed([](auto autoscaler) { return autoscaler.spec(); }));
-    on_delete(autoscalers_, [this](auto autoscaler) {
-      histories_.erase(autoscaler.key());
-      selected_pods_.erase(autoscaler.key());
-    });
+    on_delete(autoscalers_, [this](auto autoscaler) { forget(autoscaler.key()); });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  void forget(const NamespacedName& key) {
+    histories_.erase(key);
+    selected_pods_.erase(key);
+  }
+
   struct Decision {
     std::int64_t replicas = 0;
     std::string reason;
@@ -492,7 +494,10 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
   Outcome outcome;
   SyncState state;
   state.autoscaler = autoscalers_.get(key);
-  if (!state.autoscaler) co_return outcome;
+  if (!state.autoscaler) {
+    forget(key);  // again, since it may have been deleted during a reconcile
+    co_return outcome;
+  }
   outcome.requeue_after = period_;
   state.status = Document(state.autoscaler->status());
   if (!api::feature_enabled("HPAScaleToZero"))

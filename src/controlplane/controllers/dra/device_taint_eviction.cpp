@@ -171,8 +171,9 @@ class DeviceTaintEviction final : public LoopController {
   std::optional<WallTime> pod_eviction_time(corev1::Pod pod) const {
     std::optional<WallTime> first;
     if (pod.spec().node_name().empty()) return first;
+    const api::ResourceClaimNames names(pod);
     for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-      const auto claim = claims_.get(pod.ns(), api::resource_claim_name(pod, entry).value_or(""));
+      const auto claim = claims_.get(pod.ns(), names.of(entry).value_or(""));
       if (claim && reserved_for(*claim, pod.uid()))
         keep_earliest(first, claim_eviction_time(*claim));
     }

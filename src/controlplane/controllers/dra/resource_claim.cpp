@@ -25,8 +25,9 @@ bool has_claims(corev1::Pod pod) {
 
 std::vector<std::string> claims_of(corev1::Pod pod) {
   std::vector<std::string> out;
+  const api::ResourceClaimNames names(pod);
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    const auto name = api::resource_claim_name(pod, entry);
+    const auto name = names.of(entry);
     if (name && !name->empty()) out.push_back(*name);
   }
   const auto& extended = pod.status().extended_resource_claim_status().resource_claim_name();
@@ -115,32 +116,34 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
   // Recording the new claims in the pod's status leads to the next plan, which creates the rest.
   constexpr std::size_t kMaxNewClaimBytes = 2U << 20U;
   Budget memory(kMaxNewClaimBytes);
+  std::map<std::string_view, std::vector<Ptr<ResourceClaim>>> owned_by_entry;
+  for (const auto& claim : owned) {
+    if (!claim->deleting()) owned_by_entry[claim->annotations()[kEntryAnnotation]].push_back(claim);
+  }
+  std::set<std::string> reserved;  // several entries may name one claim
+  const api::ResourceClaimNames names(pod);
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    const auto name = api::resource_claim_name(pod, entry);
+    const auto name = names.of(entry);
     if (!name) continue;
     const auto& entry_name = entry.name();
-    const auto is_for_entry = [&](const auto& c) {
-      return c->annotations()[kEntryAnnotation] == entry_name && !c->deleting();
-    };
+    const auto& of_entry = owned_by_entry[entry_name];
     const auto claim = name->empty() ? nullptr : find_claim(*name);
     // A claim that was made from a template must belong to the pod.
     if (claim && (entry.has_resource_claim_name() || controlled_by(*claim, pod.uid()))) {
       const bool allocated = claim->status().has_allocation();
-      const bool planned = std::ranges::find(plan.reserve, claim) != plan.reserve.end();
-      if (bound && allocated && !planned && !reserved_for(*claim, pod.uid())) {
+      if (bound && allocated && reserved.insert(*name).second && !reserved_for(*claim, pod.uid())) {
         plan.reserve.push_back(claim);
       }
-      for (const auto& other : owned) {
-        if (other->uid() != claim->uid() && is_for_entry(other)) plan.duplicates.push_back(other);
+      for (const auto& other : of_entry) {
+        if (other->uid() != claim->uid()) plan.duplicates.push_back(other);
       }
       continue;
     }
     const auto& template_name = entry.resource_claim_template_name();
     if (template_name.empty()) continue;  // the user creates the claim
     // The claim may already exist without being recorded in the pod's status.
-    const auto created = std::ranges::find_if(owned, is_for_entry);
-    if (created != owned.end()) {
-      plan.found.emplace_back(entry_name, (*created)->name());
+    if (!of_entry.empty()) {
+      plan.found.emplace_back(entry_name, of_entry.front()->name());
     } else if (const auto claim_template = find_template(template_name)) {
       if (memory.exceeded()) continue;
       plan.create.push_back(

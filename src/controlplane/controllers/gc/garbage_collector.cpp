@@ -26,8 +26,9 @@ constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery 
 constexpr Duration kSyncTimeout = 30s;  // for a first list that depends on another server
 constexpr std::size_t kWorkers = 16;
 constexpr std::size_t kMaxOwnerSearches = 3;  // for one dependent
-// Deleted CRDs that are remembered, so that the dependents of their objects can be collected.
-constexpr std::size_t kMaxDeletedResources = 128;
+// Resources that are remembered after they were last served, so that the dependents of a deleted
+// CRD's objects can be collected.
+constexpr std::size_t kMaxFormerResources = 128;
 
 // An object's owners, classified by how their references are handled.
 struct Owners {
@@ -99,6 +100,7 @@ class GarbageCollector final : public LoopController {
     std::uint16_t resource;
     bool synced = false;
     bool overdue = false;  // its first list timed out, so nothing waits for it
+    bool missing = false;  // overdue with not_found, which a lookup of an owner would return too
     TimePoint started{};
     State state = State::served;
     Origin origin = Origin::local;
@@ -115,8 +117,13 @@ class GarbageCollector final : public LoopController {
       enqueue({candidate.orphan ? kOrphan : "", candidate.uid}, batch_period(visits));
     }
   }
+  void replace_objects(std::uint16_t resource, const std::set<std::string>& present) {
+    enqueue_candidates(graph_.replace(resource, present));
+    std::erase_if(unresolved_, [&](const std::string& uid) { return !graph_.find(uid); });
+  }
   std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
   std::size_t index_of(const Ref& ref) const;  // resources_.size() if it is unknown
+  std::size_t forget_oldest_resource();        // of former_; returns its index, for reuse
   // Handles a custom resource that is new, or is now served in another version.
   void start_monitor(const CustomResource& custom, Origin origin);
   void stop_monitor(const CustomResource& custom, State state);
@@ -151,7 +158,7 @@ class GarbageCollector final : public LoopController {
   TaskGroup* group_ = nullptr;
   std::vector<CustomResource> resources_ = deletable_built_in_resources();  // others follow
   std::size_t built_in_count_ = 0;
-  std::deque<std::size_t> deleted_;  // those in State::deleted, oldest first
+  std::deque<std::size_t> former_;  // those that are not in State::served, oldest first
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal sinks_changed_;
   metrics::Counter& examined_ = examined_objects(context_.env, "garbagecollector");
@@ -193,20 +200,27 @@ void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
 
 void GarbageCollector::Sink::list_end(std::int64_t) {
   if (synced) {
-    collector->enqueue_candidates(collector->graph_.replace(resource, present));
+    collector->replace_objects(resource, present);
     present.clear();
     return;
   }
   synced = true;
+  if (std::exchange(missing, false)) {
+    for (const std::string& uid : std::exchange(collector->unresolved_, {}))
+      collector->enqueue({"", uid});
+  }
   collector->sinks_changed_.notify_all();
 }
 
-// A CRD whose conversion webhook fails must not stop the collection of all other kinds.
+// A CRD that is quarantined, or whose conversion webhook fails, must not stop the collection of all
+// other kinds.
 void GarbageCollector::Sink::list_failed(const Error& error) {
-  if (resource < collector->built_in_count_ || error.code != Code::internal ||
+  const bool is_missing = !synced && error.code == Code::not_found;
+  if (resource < collector->built_in_count_ || (error.code != Code::internal && !is_missing) ||
       collector->context_.env.clock->now() - started < kSyncTimeout)
     return;
   overdue = true;
+  missing = missing || is_missing;
   collector->sinks_changed_.notify_all();
 }
 
@@ -228,17 +242,29 @@ std::size_t GarbageCollector::index_of(const Ref& ref) const {
   return static_cast<std::size_t>(known - resources_.begin());
 }
 
+std::size_t GarbageCollector::forget_oldest_resource() {
+  const std::size_t oldest = former_.front();
+  if (sinks_[oldest]->state == State::deleted) return oldest;
+  // Its objects may still exist, so a deleted resource of its kind proves no owner to be gone.
+  for (const std::size_t other : former_) {
+    if (resources_[other].kind == resources_[oldest].kind &&
+        resources_[other].ref.group == resources_[oldest].ref.group)
+      sinks_[other]->state = State::unserved;
+  }
+  return oldest;
+}
+
 void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin) {
   std::size_t index = index_of(custom.ref);
-  if (index == resources_.size() && deleted_.size() >= kMaxDeletedResources)
-    index = deleted_.front();
-  std::erase(deleted_, index);
+  if (index == resources_.size() && former_.size() >= kMaxFormerResources)
+    index = forget_oldest_resource();
+  std::erase(former_, index);
   if (index == resources_.size()) {
     if (index > UINT16_MAX) return;  // more kinds than the graph can number
     resources_.push_back({});
     sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(index)));
   } else if (sinks_[index]->state != State::served) {
-    sinks_[index]->synced = sinks_[index]->overdue = false;
+    sinks_[index]->synced = sinks_[index]->overdue = sinks_[index]->missing = false;
   } else if (origin == Origin::aggregated || index < built_in_count_ ||
              resources_[index].ref.version == custom.ref.version) {
     return;  // each version of an aggregated resource has an APIService, and one is enough
@@ -259,12 +285,12 @@ void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin
 
 void GarbageCollector::stop_monitor(const CustomResource& custom, State state) {
   const std::size_t index = index_of(custom.ref);
-  if (index == resources_.size()) return;
-  std::erase(deleted_, index);
-  if (state == State::deleted) deleted_.push_back(index);
+  if (index == resources_.size() || index < built_in_count_) return;
+  std::erase(former_, index);
+  former_.push_back(index);
   sinks_[index]->state = state;
   ++sinks_[index]->generation;
-  enqueue_candidates(graph_.replace(static_cast<std::uint16_t>(index), {}));
+  replace_objects(static_cast<std::uint16_t>(index), {});
   sinks_changed_.notify_all();
 }
 
@@ -398,6 +424,7 @@ std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReferenc
     if (resources_[i].kind != reference.kind() || resources_[i].ref.group != version->group)
       continue;
     const Sink& sink = *sinks_[i];
+    if (sink.state == State::served && sink.missing) return std::nullopt;
     if (sink.state == State::served) return sink.resource;
     if (sink.state == State::deleted) deleted = sink.resource;
     if (sink.state == State::unserved) unserved = true;
@@ -418,7 +445,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
     };
     const bool is_invalid = resource && resources_[*resource].namespaced && !namespaced;
     if (is_invalid) report_invalid_namespace();
-    if (!resource) unresolved_.insert(object->uid());
+    if (!resource && graph_.find(object->uid())) unresolved_.insert(object->uid());
     if (!resource || is_invalid) co_return Owners();  // nothing is decided without all owners
     NamespacedName key{resources_[*resource].namespaced ? object->ns() : "", reference.name()};
     SKIFF_CO_TRY(const AnyObject owner, co_await get_live(*resource, std::move(key), uid));

@@ -121,7 +121,10 @@ class NamespaceController final : public LoopController {
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   Outcome outcome;
   NamespacePtr ns = namespaces_.get(key);
-  if (!needs_finalizing(*ns)) co_return outcome;
+  if (!needs_finalizing(*ns)) {
+    recheck_delays_.erase(key.name);  // it may have been deleted during a reconcile
+    co_return outcome;
+  }
   const TimePoint current = context_.env.clock->now();
   const TimePoint start =
       start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;

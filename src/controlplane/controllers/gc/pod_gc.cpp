@@ -1,6 +1,7 @@
 // The pod garbage collector (PodGC). Deletes terminated pods above a threshold, pods of deleted
 // nodes, unscheduled terminating pods, and pods stuck on an out-of-service node.
 #include "controller.hpp"
+#include "lost_dependency.hpp"
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "pod_tally.hpp"
@@ -92,6 +93,7 @@ Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
   const NamespacedName node_key{"", pod->spec().node_name()};
   Ptr<corev1::Node> node = nodes_.get(node_key);
   if (!node && !node_key.name.empty()) {
+    if (has_lost<corev1::Node>(*pod, node_key.name)) co_return Outcome{};
     // The cache may be stale, so confirm with a live read before deleting.
     SKIFF_CO_TRY(node, co_await get_live(nodes_, node_key));
     if (!node) co_return co_await force_delete(pod, true);

@@ -49,6 +49,7 @@ constexpr BuiltinController kControllers[] = {
      "horizontal-pod-autoscaler"},
     {"job", "job-controller", make_job},
     {"local-path", "persistent-volume-binder", make_local_path},
+    {"lost-dependency", "generic-garbage-collector", make_lost_dependency},
     {"namespace", "namespace-controller", make_namespace},
     {"nodeipam", "node-controller", make_node_ipam, "cidrAllocator"},
     {"nodelifecycle", "node-controller", make_node_lifecycle, "node-controller"},

@@ -2,6 +2,7 @@
 // Endpoints.
 #include "network/endpoint_plan.hpp"
 
+#include "lost_dependency.hpp"
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
 #include "pod_index.hpp"
@@ -326,6 +327,9 @@ class MirroringController final : public SliceWriter {
       changes = plan_slices(std::move(input), examined_);
     } else {
       for (auto& slice : existing(key)) {
+        if (has_lost<corev1::Endpoints>(*slice, key.name) ||
+            has_lost<corev1::Service>(*slice, key.name))
+          continue;
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));
       }
     }

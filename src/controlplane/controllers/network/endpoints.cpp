@@ -1,6 +1,7 @@
 // The Endpoints controller, for clients that do not use EndpointSlices yet.
 #include "network/endpoint_plan.hpp"
 
+#include "lost_dependency.hpp"
 #include "network/service_pods.hpp"
 
 namespace skiff::controllers {
@@ -165,7 +166,8 @@ Task<Result<Outcome>> EndpointsController::reconcile(NamespacedName key) {
   Outcome outcome;
   const auto service = service_pods_.services().get(key);
   // Custom Endpoints are deleted with their Service too.
-  if (const auto present = endpoints_.get(key); present && !service) {
+  const auto present = endpoints_.get(key);
+  if (present && !service && !has_lost<corev1::Service>(*present, key.name)) {
     SKIFF_CO_CHECK(co_await endpoints_.remove(present, &outcome));
   }
   if (!has_managed_endpoints(*service) && dns_subsets(*service).empty()) co_return outcome;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "lost_dependency.hpp"
 #include "skiff/lib/pki/keys.hpp"
 
 namespace skiff::controllers {
@@ -66,6 +67,7 @@ AttachmentPlan plan_attachments(const std::string& node, std::span<const Attacha
   }
   for (const auto& a : present) {
     if (names.contains(a->name()) || a->deleting() || !is_managed_name(a->name())) continue;
+    if (has_lost<corev1::Node>(*a, node)) continue;  // nothing tells whether it is mounted
     (mounted.contains(a->name()) ? out.mounted : out.detach).push_back(a);
   }
   return out;

@@ -28,50 +28,37 @@ store::Op erase_event(const store::Item& item) {
   return op;
 }
 
-struct NamespaceEvents {
-  std::string ns;
-  std::size_t bytes = 0;
-  std::vector<std::pair<store::Revision, std::string>> keys;
-  std::size_t bytes_of_all = 0;  // namespaces
-};
+std::size_t size_of_event(const store::Item& item) { return sizeof item + item.value.size(); }
 
-Task<NamespaceEvents> namespace_with_most_events(const store::Store* store) {
+// `ns` empty: in all namespaces.
+Task<void> visit_events(const store::Store* store, std::string ns,
+                        std::function<void(const store::Item&)> visit) {
   constexpr std::size_t kPage = 64;
-  NamespaceEvents largest, current;
-  std::size_t total = 0;
-  for (store::Range range = store::Range::prefix("/core/events/");; co_await yield()) {
+  store::Range range = store::Range::prefix("/core/events/" + (ns.empty() ? ns : ns + "/"));
+  for (;; co_await yield()) {
     const Result<store::Page> page = store->range(range, kPage);
     if (!page) break;
-    for (const store::ItemPtr& item : page->items) {
-      if (const std::string_view ns = keys::namespace_of(item->key); ns != current.ns) {
-        if (current.bytes > largest.bytes) std::swap(largest, current);
-        current = {std::string(ns)};
-      }
-      current.bytes += sizeof *item + item->value.size();
-      total += sizeof *item + item->value.size();
-      current.keys.emplace_back(item->modified, item->key);
-    }
+    for (const store::ItemPtr& item : page->items) visit(*item);
     if (!page->more) break;
     range.begin = page->items.back()->key + '\0';
   }
-  if (current.bytes > largest.bytes) std::swap(largest, current);
-  largest.bytes_of_all = total;
-  co_return largest;
 }
 
 std::size_t max_event_bytes() { return MemoryMonitor::limit() / 8; }
 
-// By size.
-Task<void> drop_older_half(store::Store* store, NamespaceEvents events) {
-  std::ranges::sort(events.keys);
-  auto next = events.keys.begin();
-  for (std::size_t dropped = 0; dropped < events.bytes / 2 && next != events.keys.end();) {
+Task<void> drop_oldest(store::Store* store, std::string ns, std::uint64_t bytes) {
+  std::vector<std::pair<store::Revision, std::string>> keys;
+  const auto collect = [&](const store::Item& item) { keys.emplace_back(item.modified, item.key); };
+  co_await visit_events(store, ns, collect);
+  std::ranges::sort(keys);
+  auto next = keys.begin();
+  for (std::uint64_t dropped = 0; dropped < bytes && next != keys.end();) {
     std::vector<store::Op> ops;
-    const std::size_t until = std::min(dropped + kMaxBytesPerCommit, events.bytes / 2);
-    for (; dropped < until && ops.size() < kMaxPerCommit && next != events.keys.end(); ++next) {
+    const std::uint64_t until = std::min<std::uint64_t>(dropped + kMaxBytesPerCommit, bytes);
+    for (; dropped < until && ops.size() < kMaxPerCommit && next != keys.end(); ++next) {
       const auto item = store->get(next->second);
       if (!item) continue;
-      dropped += sizeof **item + (*item)->value.size();
+      dropped += size_of_event(**item);
       ops.push_back(erase_event(**item));
     }
     if (!ops.empty()) co_await store->commit(std::move(ops));
@@ -99,26 +86,33 @@ Task<void> EventExpiry::wait_check_due() {
 }
 
 Task<void> EventExpiry::check_size(store::Store* store, const Explain* explain) {
-  // A pass over many small namespaces deletes little, and their Events expire anyway.
-  constexpr int kMaxPasses = 16;
   unchecked_bytes_ = 0;
-  for (int pass = 0; pass < kMaxPasses; ++pass) {
-    NamespaceEvents events = co_await namespace_with_most_events(store);
-    const bool is_short = std::exchange(low_memory_, false);
-    if (is_short) next_drop_ = env_.clock->now() + kDropInterval;
-    const bool is_cause = is_short && events.bytes > small_namespace_bytes();
-    if (!is_cause && events.bytes_of_all <= max_event_bytes()) co_return;
-    const std::string ns = events.ns;
-    log::warn("registry", "deleting the oldest Events of the namespace with the most",
-              {{"namespace", ns}, {"bytes", events.bytes}});
-    co_await drop_older_half(store, std::move(events));
-    co_await (*explain)(ns);
+  Holdings held;
+  std::uint64_t total = 0, largest = 0;
+  const auto count = [&](const store::Item& item) {
+    total += size_of_event(item);
+    largest =
+        std::max(largest, held[std::string(keys::namespace_of(item.key))] += size_of_event(item));
+  };
+  co_await visit_events(store, "", count);
+  const bool is_short = std::exchange(low_memory_, false);
+  if (is_short) next_drop_ = env_.clock->now() + kDropInterval;
+  const std::uint64_t excess = total - std::min<std::uint64_t>(total, max_event_bytes());
+  if (excess > 0 || (is_short && largest > small_namespace_bytes())) {
+    for (const auto& [ns, bytes] : fair_losses(held, std::max(excess, largest / 2))) {
+      log::warn("registry", "deleting the oldest Events of a namespace that has the most",
+                {{"namespace", ns}, {"bytes", bytes}});
+      co_await drop_oldest(store, ns, bytes);
+      held[ns] -= bytes;
+      co_await (*explain)(ns);
+    }
   }
+  account_.replace(std::move(held));
 }
 
 void EventExpiry::schedule(const store::Item& item, Duration lifetime) {
   entries_.push({env_.clock->now() + lifetime, item.key, item.modified});
-  unchecked_bytes_ += sizeof item + item.value.size();
+  unchecked_bytes_ += size_of_event(item);
   if (entries_.size() == 1 || is_check_due()) changed_.notify_all();
 }
 

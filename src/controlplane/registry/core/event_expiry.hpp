@@ -2,13 +2,14 @@
 // earliest, removes Events that were not updated since. Idle when there are no Events.
 //
 // No quota counts Events. When they exceed their part of the memory, or memory is low, the
-// namespace with the most loses its oldest.
+// namespaces with the most lose their oldest.
 #pragma once
 
 #include <deque>
 #include <queue>
 #include <string>
 
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/storage/store/store.hpp"
 
@@ -45,7 +46,8 @@ class EventExpiry {
   Env env_;
   Signal changed_;
   bool low_memory_ = false;
-  std::size_t unchecked_bytes_ = 0;  // written since the last check_size()
+  std::size_t unchecked_bytes_ = 0;           // written since the last check_size()
+  AccountedResource account_{"event_bytes"};  // as of then
   TimePoint next_drop_{};
   // As many as there were Event writes in one lifetime. After a restart, they are added in the
   // order of their keys.

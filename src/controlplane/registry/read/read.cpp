@@ -88,7 +88,7 @@ bool is_exact(const ListOptions& o, Revision requested) {
          (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
 }
 
-Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
+Result<ReadPoint> read_point_of(const Core& core, const Target& target, const ListOptions& o) {
   SKIFF_CHECK(check_match(o));
   ReadPoint point;
   point.started_at =
@@ -99,7 +99,8 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
     }
     SKIFF_TRY(ContinueToken token, ContinueToken::decode(o.continue_token));
     const bool old = point.started_at - token.started_at > kTokenSeconds;
-    if (token.revision > 0 && (old || token.revision < core.store.compacted())) {
+    if (token.revision > 0 &&
+        (old || token.revision < core.store.compacted_in(key_range(target)))) {
       return stale_continue(token);
     }
     if (token.revision > 0) point.started_at = token.started_at;
@@ -113,7 +114,7 @@ Result<ReadPoint> read_point_of(const Core& core, const ListOptions& o) {
   const Revision newest = core.store.revision();
   if (requested > newest) return errors::future_revision(requested, newest);
   if (is_exact(o, requested)) {
-    if (requested < core.store.compacted()) return too_old();
+    if (requested < core.store.compacted_in(key_range(target))) return too_old();
     point.at = requested;
     point.exact_match = !o.resource_version_match.empty();
   }
@@ -217,7 +218,7 @@ Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions o
   SKIFF_CO_CHECK(check_match(options));
   ItemPtr item;
   if (options.resource_version_match == "Exact") {
-    SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, options));
+    SKIFF_CO_TRY(const ReadPoint point, read_point_of(*core, target, options));
     auto past =
         co_await core->store.get_at(keys::of(*target.resource, target.ns, target.name), point.at);
     if (!past && past.error().code == Code::expired) co_return too_old();
@@ -250,7 +251,7 @@ Result<ListState> begin_list(const Core& core, const Target& target, const ListO
   const api::Resource& served = *target.resource;
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
-  SKIFF_TRY(ReadPoint point, read_point_of(core, options));
+  SKIFF_TRY(ReadPoint point, read_point_of(core, target, options));
   store::Range range = selection.range(served, target.ns);
   std::string prefix = keys::collection(served);
   if (point.continued) {
@@ -276,7 +277,17 @@ bool shorten_page(ListState& r) {
   return removed > 0;
 }
 
-Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
+// The number of objects after the page, or a negative one if the revision is only on disk.
+std::int64_t count_remaining(const Core& core, const ListState& r) {
+  if (r.remaining_keys > 0) return static_cast<std::int64_t>(r.remaining_keys);
+  // The store counts only the newest revision. An older one is counted once, for its first page.
+  if (r.point.remaining > 0) return r.point.remaining - std::ssize(r.out.items);
+  const store::Range rest{r.out.items.back()->key + '\0', r.range.end};
+  const auto page = core.store.range(rest, 0, r.out.revision, store::Detail::summary_or_deferred);
+  return page ? std::ssize(page->items) : -1;
+}
+
+Result<Listing> finish_list(const Core& core, ListState& r, const Result<bool>& more) {
   if (!more) {
     if (more.error().code != Code::expired) return more.error();
     if (r.point.continued) return stale_continue({r.point.at, r.point.after, -1, 0});
@@ -288,10 +299,7 @@ Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
     ContinueToken token{out.revision, out.items.back()->key.substr(r.prefix.size()), -1,
                         r.point.started_at};
     if (r.selection.everything()) {
-      // An older revision is not counted by the store; the first page's count serves the rest.
-      const auto returned = static_cast<std::int64_t>(out.items.size());
-      token.remaining = r.remaining_keys > 0 ? static_cast<std::int64_t>(r.remaining_keys)
-                                             : r.point.remaining - returned;
+      token.remaining = count_remaining(core, r);
       if (token.remaining > 0) out.remaining = token.remaining;
     }
     out.continue_token = token.encode();
@@ -427,7 +435,7 @@ Task<Result<void>> replace_summaries(const Core* core, const api::Resource* serv
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
   SKIFF_TRY(ListState r, begin_list(core, target, options));
   const auto more = collect_matches(core, r);
-  SKIFF_TRY(Listing listing, finish_list(r, more));
+  SKIFF_TRY(Listing listing, finish_list(core, r, more));
   for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
   return listing;
 }
@@ -438,7 +446,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   if (r.selection.needs_conversion(*r.served)) {
     co_await core->store.page_in(r.range);
     const Result<bool> more = co_await collect_at_revision(core, &r);
-    co_return finish_list(r, more);
+    co_return finish_list(*core, r, more);
   }
   if (converts_by_webhook(*r.served)) detail = store::Detail::whole;
   r.detail = r.selection.everything() ? detail : store::Detail::summary_or_deferred;
@@ -456,7 +464,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
     const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r);
     if (!read) more = read.error();
   }
-  SKIFF_CO_TRY(Listing listing, finish_list(r, more));
+  SKIFF_CO_TRY(Listing listing, finish_list(*core, r, more));
   SKIFF_CO_CHECK(co_await convert_listed(core, &r, listing.items));
   co_return listing;
 }

@@ -58,17 +58,20 @@ template <class Term>
 void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, std::string_view op,
                       api::MapView<std::string> labels) {
   constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
-  if (!term.view().has_label_selector()) return;
+  if (keys.empty() || !term.view().has_label_selector()) return;
   const auto expressions = term.label_selector().match_expressions();
-  const Value given = keys.empty() ? Value() : expressions.view().json();
+  // A pod that is created again from an export already has them.
+  std::set<std::string> given;
+  for (const auto requirement : expressions.view()) {
+    const auto values = requirement.values();
+    if (requirement.operator_() == op && values.size() == 1 &&
+        values[0] == labels[requirement.key()])
+      given.insert(requirement.key());
+  }
   for (const auto& key : keys) {
-    if (!labels.contains(key)) continue;
+    if (!labels.contains(key) || given.contains(key)) continue;
     if (expressions.view().size() > kMaxExpressions) return;
-    api::Document<api::metav1::LabelSelectorRequirement> requirement;
-    requirement.edit().set_key(key).set_operator(op).values().add(labels[key]);
-    // A pod that is created again from an export already has it.
-    if (!api::ListView<api::metav1::LabelSelectorRequirement>(given).contains(*requirement))
-      expressions.add(std::move(requirement));
+    expressions.add().set_key(key).set_operator(op).values().add(labels[key]);
   }
 }
 

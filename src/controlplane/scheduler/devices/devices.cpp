@@ -184,16 +184,18 @@ bool Devices::needs_devices(const PodInfo& pod) const {
 std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
   std::vector<std::string> out;
   std::set<std::string> seen;
+  const api::ResourceClaimNames names(pod);
   for (const auto entry : pod.spec().resource_claims()) {
-    const auto name = api::resource_claim_name(pod, entry);
+    const auto name = names.of(entry);
     if (name && !name->empty() && seen.insert(*name).second) out.push_back(*name);
   }
   return out;
 }
 
 std::string Devices::missing_claim_reason(corev1::Pod pod) const {
+  const api::ResourceClaimNames names(pod);
   for (const auto entry : pod.spec().resource_claims()) {
-    const auto name = api::resource_claim_name(pod, entry);
+    const auto name = names.of(entry);
     if (name && name->empty()) {
       return "waiting for ResourceClaim " + entry.name() + " to be created from its template";
     }
@@ -212,8 +214,9 @@ PodDeviceClaims Devices::claims_for(const PodInfo& pod) const {
   if (!out.unschedulable_reason.empty()) return out;
   out.extended = requested_extended_resources(pod);
   std::set<std::string> seen;  // several entries may name one claim, which is allocated once
+  const api::ResourceClaimNames names(*pod.object);
   for (const auto entry : pod.object->spec().resource_claims()) {
-    const auto name = api::resource_claim_name(*pod.object, entry);
+    const auto name = names.of(entry);
     if (!name) continue;
     const Ptr<ResourceClaim> claim = claims_.get(pod.key.ns, *name);
     const bool from_template = !entry.has_resource_claim_name();

@@ -44,6 +44,9 @@ TEST_CASE("pod requests combine containers, sidecars and the largest init contai
        " initContainers: [{name: s, restartPolicy: Always, resources: {requests: {cpu: 50m}}},"
        " {name: j, resources: {requests: {cpu: 200m}}}]}",
        "cpu=250m ", ""},
+      {"spec: {containers: [{name: a}], initContainers: [{name: s, restartPolicy: Always,"
+       " resources: {requests: {memory: 1Mi}}}, {name: j, resources: {requests: {cpu: 200m}}}]}",
+       "cpu=200m memory=1Mi ", ""},
       {"spec: {overhead: {cpu: 10m}, containers: [{name: a, resources: {requests: {cpu: 100m},"
        " limits: {memory: 1Gi}}}]}",
        "cpu=110m ", "memory=1Gi "},

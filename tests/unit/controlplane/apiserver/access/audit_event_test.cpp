@@ -15,9 +15,10 @@ namespace {
 using api::Value;
 
 // Returns the events that `stages` causes. Each must be one line of JSON without repeated names.
-std::vector<Value> events_of(AuditLevel level, const AuditedRequest& audited,
-                             const std::function<void(AuditEntry&)>& stages) {
+std::vector<Value> events_of(AuditLevel level, AuditedRequest audited,
+                             const std::function<void(AuditEntry&)>& stages, Duration age = {}) {
   test::Loop loop;
+  audited.latency.received = loop.env.clock->now() - age;
   AuditSettings settings;
   settings.log_path =
       std::filesystem::temp_directory_path() / ("skiff-audit-" + std::to_string(::getpid()));
@@ -117,7 +118,8 @@ TEST_CASE("no text from a client can add fields or lines to the audit log") {
 TEST_CASE("each audit stage has what is known by then, as far as the level allows") {
   const http::Request request;
   const RequestInfo info;
-  const AuditedRequest audited{&request, &info};
+  const registry::User user{.name = "jane"};
+  const AuditedRequest audited{.request = &request, .info = &info, .user = &user, .decided = false};
   const auto streamed = events_of(AuditLevel::metadata, audited, [](AuditEntry& entry) {
     entry.annotations()["patch.webhook.admission.k8s.io/round_0_index_0"] = "secret";
     entry.responded(response_with(200, ""), false);
@@ -139,6 +141,44 @@ TEST_CASE("each audit stage has what is known by then, as far as the level allow
   REQUIRE(with_bodies.size() == 2);
   CHECK(with_bodies[1]["responseObject"]["kind"] == Value("Pod"));
   CHECK(with_bodies[1]["annotations"].size() == 1);
+}
+
+TEST_CASE("a failed authentication has one audit event, at the start of its response") {
+  const http::Request request;
+  const RequestInfo info;
+  const auto events = events_of(AuditLevel::metadata, {&request, &info}, [](AuditEntry& entry) {
+    entry.responded(response_with(401, ""), true);
+    entry.completed();
+  });
+  REQUIRE(events.size() == 1);
+  CHECK(events[0]["stage"] == Value("ResponseStarted"));
+  CHECK(events[0]["responseStatus"]["code"] == Value(401));
+}
+
+TEST_CASE("the last audit event says that a request was slow, has failed or was abandoned") {
+  const http::Request request;
+  const RequestInfo info;
+  const registry::User user{.name = "jane"};
+  const AuditedRequest audited{.request = &request, .info = &info, .user = &user, .decided = false};
+  const auto wait = [](AuditEntry& entry) {
+    registry::WriteContext write;
+    entry.attach(write);
+    write.webhook_latency->mutating = 1500ms;
+    entry.completed();
+  };
+  const Value slow = events_of(AuditLevel::metadata, audited, wait, 2s).back();
+  CHECK(slow["annotations"].size() == 2);
+  CHECK(slow["annotations"].has("apiserver.latency.k8s.io/total"));
+  CHECK(slow["annotations"]["apiserver.latency.k8s.io/mutating-webhook"] == Value("1.5s"));
+  CHECK(slow["responseStatus"]["message"] == Value("Connection closed early"));
+
+  const auto failed = events_of(AuditLevel::metadata, audited, [](AuditEntry& entry) {
+    entry.failed("a bug");
+    entry.completed();
+  });
+  REQUIRE(failed.size() == 2);
+  CHECK(failed[1]["stage"] == Value("Panic"));
+  CHECK(failed[1]["responseStatus"]["code"] == Value(500));
 }
 
 }  // namespace skiff::apiserver::audit_event_test

@@ -100,8 +100,9 @@ TEST_CASE("legacy discovery is converted to aggregated discovery") {
 
 TEST_CASE("OpenAPI protobuf keeps an array-valued default whole") {
   const auto document = api::parse_json(R"({"definitions":{"a":{"default":[1,2],"enum":[3,4]}}})");
+  openapi::YamlCache cache;
   const std::string bytes =
-      http::join(apiserver::openapi::to_protobuf(openapi::Dialect::v2, document.value()));
+      http::join(openapi::to_protobuf(openapi::Dialect::v2, document.value(), cache));
   CHECK(bytes.find("- 1\n- 2\n") != std::string::npos);
   CHECK(bytes.find("- 3\n") == std::string::npos);
 }

@@ -34,6 +34,45 @@ TEST_CASE("an owner is found after its kind is recreated with another plural") {
   CHECK(server.find(dependent));
 }
 
+TEST_CASE("forgetting a resource that is not served keeps the dependents of its objects") {
+  using namespace client::resources;
+  test::Loop loop;
+  test::FakeClient server(loop.env);
+  const test::Manager manager(loop, server, {"garbagecollector"});
+  const auto create = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(server.create_now(at, api::parse_yaml(text).value()).has_value());
+    loop.run(1s);
+  };
+  const auto definition = [](const std::string& plural, const std::string& kind, bool served) {
+    return "{metadata: {name: " + plural + ".a.test}, spec: {names: {plural: " + plural +
+           ", kind: " + kind + "}, group: a.test, scope: Cluster, versions: [{name: v1, served: " +
+           (served ? "true" : "false") +
+           "}]}, status: {conditions: [{type: Established, status: 'True'}]}}";
+  };
+  const auto retire = [&](const std::string& plural, const std::string& kind, bool deleted) {
+    create(kCustomResourceDefinitions, definition(plural, kind, true));
+    const client::Ref at = kCustomResourceDefinitions.at("", plural + ".a.test");
+    const api::Value unserved = api::parse_yaml(definition(plural, kind, false)).value();
+    REQUIRE((deleted ? server.remove_now(at).has_value()
+                     : server.update_now(at, unserved).has_value()));
+    loop.run(1s);
+  };
+  const auto add_dependent = [&](const std::string& name, const std::string& kind) {
+    create(kConfigMaps.in("a"), "{metadata: {name: " + name +
+                                    ", ownerReferences: [{apiVersion: a.test/v1, kind: " + kind +
+                                    ", name: owner, uid: " + name + "}]}}");
+    return kConfigMaps.at("a", name);
+  };
+  retire("indexes", "Index", false);
+  retire("indices", "Index", true);
+  retire("ships", "Ship", true);
+  CHECK_FALSE(server.find(add_dependent("remembered", "Ship")));
+  const client::Ref dependent = add_dependent("dependent", "Index");
+  for (int i = 0; i < 130; ++i) retire(fmt::format("k{}s", i), fmt::format("K{}", i), false);
+  CHECK(server.find(dependent));
+  CHECK(server.find(add_dependent("forgotten", "Ship")));  // its place was reused
+}
+
 TEST_CASE("dependents are examined again when their owners can be") {
   using namespace client::resources;
   test::Loop loop;
