@@ -5,17 +5,24 @@
 
 using namespace skiff;
 
-// METHOD TARGET, the body's media type, the body.
+// METHOD TARGET; the body's media type, and more headers after tabs; the body.
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   std::string_view rest(reinterpret_cast<const char*>(data), size);
   std::string_view target = next_token(rest, '\n');
   const std::string method(next_token(target, ' '));
-  const std::string type(next_token(rest, '\n'));
+  std::string_view headers = next_token(rest, '\n');
+  test::Call call{method, std::string(target), std::string(rest)};
+  call.headers.add("Content-Type", std::string(next_token(headers, '\t')));
+  while (!headers.empty()) {
+    std::string_view value = next_token(headers, '\t');
+    const std::string name(next_token(value, ':'));
+    call.headers.add(name, std::string(value));
+  }
   // Watches have no end.
   if (!test::is_valid_target(target) || target.find("watch") != std::string_view::npos) return 0;
   // Requests meet the objects that earlier ones left.
   test::Cluster& cluster = test::shared_cluster(3000);
-  test::check_response(cluster.send(method, std::string(target), std::string(rest), type));
+  test::check_response(cluster.send_request(std::move(call)));
   return 0;
 }
 
@@ -58,6 +65,15 @@ std::span<const std::string_view> fuzz_seeds() {
       R"({"metadata":{"name":"r"},"rules":[{"verbs":["*"],"apiGroups":[""],"resources":["pods/log"]}]})",
       "GET /openapi/v3/apis/apps/v1?hash=0\n\n",
       "GET /apis\n\n",
+      "GET /api\n\tAccept:application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList;"
+      "q=0.5,*/*\tIf-None-Match:\"a\"\tAccept-Encoding:gzip;q=0.1, *\n",
+      "GET /api/v1/namespaces?limit=1&continue=s2.3.-1.0.61&includeObject=Metadata\n"
+      "\tAccept:application/yaml;as=Table;v=v1;g=meta.k8s.io,application/vnd.kubernetes.protobuf\n",
+      "GET /api/v1/pods\n\tImpersonate-User:system:serviceaccount:a:b\tImpersonate-Group:g\t"
+      "Impersonate-Uid:1\tImpersonate-Extra-a%2Fb:c\tAudit-ID:d\tUser-Agent:e/1\n",
+      "GET /apis\n\tAuthorization:Bearer abcdef.0123456789abcdef\n",
+      "GET /apis\n\tConnection:Upgrade\tUpgrade:websocket\t"
+      "Sec-WebSocket-Protocol:base64url.bearer.authorization.k8s.io.amFuZQ, v5.channel.k8s.io\n",
       "GET /api/v1/namespaces/default/pods/p/log?tailLines=1&sinceSeconds=-1\n\n",
   };
   return kSeeds;

@@ -1,7 +1,8 @@
-// Fuzzes the frames that a backend sends to the ingress proxy's cleartext HTTP/2 client. The server
-// side is covered by fuzz_http2.
+// Fuzzes the frames that a backend sends to the ingress proxy's cleartext HTTP/2 client, and a pod
+// to a gRPC probe. The server side is covered by fuzz_http2.
 #include "fuzz.hpp"
 #include "http2_frames.hpp"
+#include "prober/actions.hpp"
 #include "scripted_server.hpp"
 #include "skiff/lib/http/h2c_client.hpp"
 
@@ -49,13 +50,20 @@ Task<void> two_calls(Env env) {
   co_await connections.join();
 }
 
+Task<void> probe(Env env) {
+  (void)co_await with_timeout<void>(*env.clock, 1s, "the probe",
+                                    kubelet::check_grpc_health("127.0.0.1", 5000, ""));
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   static test::ScriptedServer server;
-  server.run(two_calls(server.loop.env), [&](std::string_view) {
+  const auto respond = [&](std::string_view) {
     return frames_of({"\x04\0\0\0", 4}) + frames_of({reinterpret_cast<const char*>(data), size});
-  });
+  };
+  server.run(two_calls(server.loop.env), respond);
+  server.run(probe(server.loop.env), respond);
   return 0;
 }
 
@@ -72,6 +80,10 @@ std::span<const std::string_view> fuzz_seeds() {
       "\x04\x00\x00\x06\x00\x03\0\0\0\0"sv,        // SETTINGS: no streams
       "\x05\x04\x01\x07\0\0\0\x02\x82\x86\x84"sv,  // PUSH_PROMISE
       "\x08\x00\x03\x04\x7f\xff\xff\xff"sv,        // WINDOW_UPDATE
+      // A gRPC message and its status.
+      "\x01\x04\x01\x01\x88\x00\x00\x01\x07\0\0\0\0\x02\x08\x01\x01\x05\x01\x21\0\x0bgrpc-status"
+      "\x01"
+      "0\0\x0cgrpc-message\x03%41"sv,
   };
   return kSeeds;
 }

@@ -1,5 +1,6 @@
 // Fuzzes what the ingress proxy's policies read from a client: passwords, cookies, origins, nginx
-// variables and certificates. An input is a request, followed by the client's certificate in DER.
+// variables and certificates. An input is a request, followed by the client's certificate in DER
+// or by the response of an external authentication service.
 #include "fuzz.hpp"
 #include "lib/http/parser.hpp"
 #include "policy/access_control.hpp"
@@ -7,11 +8,11 @@
 #include "policy/traffic_split.hpp"
 #include "policy/variables.hpp"
 #include "routing/router.hpp"
+#include "scripted_server.hpp"
 #include "seeded_signatures.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/certificate.hpp"
-#include "support/loop.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;
@@ -35,15 +36,16 @@ void check_fields(const Fields& fields) {
 }
 
 struct Proxy {
-  test::Loop loop;
+  test::ScriptedServer service;
+  test::Loop& loop = service.loop;
   pki::CertificateAuthority ca = pki::CertificateAuthority::create(loop.clock, loop.random, "ca");
   TaskGroup tasks{loop.env.executor};
   Policies policies{loop.env};
   Backends backends{loop.env};
   Transports transports{loop.env, tasks};
   AccessControl access{loop.env, loop.blocking, policies, backends, transports};
-  Route route;
-  bool admitted = false, verified = false;  // for any request so far
+  Route route, external;
+  bool admitted = false, verified = false, vouched = false;  // for any request so far
 
   Proxy() {
     add_policy("main", R"({auth-type: basic, auth-secret: users, auth-tls-secret: ca,
@@ -51,8 +53,13 @@ struct Proxy {
         enable-cors: "true", cors-allow-origin: "https://*.example", affinity: cookie,
         session-cookie-name: route, proxy-body-size: 1k})");
     add_policy("canary", R"({canary: "true", canary-by-header: Canary, canary-by-cookie: canary})");
-    backends.update({{"pool", Pool{{"10.42.0.7:80"}}}});
-    route.name = "ingress/shop/web";
+    add_policy("external", R"({auth-url: "http://auth.shop.svc/a?b=$escaped_request_uri",
+        auth-signin: "https://$host/in", auth-response-headers: X-User,
+        auth-always-set-cookie: "true"})");
+    backends.update({{"pool", Pool{{"10.42.0.7:80"}}}, {"auth", Pool{{"127.0.0.1:5000"}}}});
+    route.name = external.name = "ingress/shop/web";
+    external.policy = "external";
+    external.auth_pool = "auth";
     route.policy = route.client_auth_policy = "main";
     route.backends = {WeightedBackend{"pool"}};
     route.canary_pool = "pool";
@@ -72,6 +79,16 @@ struct Proxy {
                               {"ann:{PLAIN}secret", ca.certificate().to_pem()}};
     policies.update({{name, source}});
     SKIFF_ASSERT(policies.find(name), "the annotations are valid");
+  }
+
+  Task<void> ask_service(http::Request request, std::string_view response) {
+    Admission admission{&request, &external};
+    const Verdict verdict = co_await access.admit(&admission);
+    SKIFF_ASSERT(verdict || response.find(" 2") != response.npos, "only 2xx admits a request");
+    vouched |= !verdict;
+    if (verdict) check_fields(verdict->headers);
+    check_fields(admission.to_backend.add);
+    check_fields(admission.to_client.add);
   }
 
   Task<void> handle(http::Request request) {
@@ -117,6 +134,10 @@ void serve(std::string_view text) {
     connection.unverified_chain_pem = certificate->to_pem();
   }
   request.connection = std::make_shared<http::ConnectionInfo>(connection);
+  if (const std::string_view response = text.substr(step.consumed); response.starts_with("HTTP/")) {
+    return proxy().service.run(proxy().ask_service(std::move(request), response),
+                               [&](std::string_view) { return std::string(response); });
+  }
   proxy().tasks.spawn("request", proxy().handle(std::move(request)));
   proxy().loop.run();
   SKIFF_ASSERT(proxy().tasks.size() == 0, "each request is decided");
@@ -127,9 +148,9 @@ void serve(std::string_view text) {
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   static const bool seeds_pass = [] {
     std::ranges::for_each(fuzz_seeds(), serve);
-    return proxy().admitted && proxy().verified;
+    return proxy().admitted && proxy().verified && proxy().vouched;
   }();
-  SKIFF_ASSERT(seeds_pass, "the password and the certificate of the seeds are accepted");
+  SKIFF_ASSERT(seeds_pass, "the credentials of the seeds are accepted");
   serve({reinterpret_cast<const char*>(data), size});
   return 0;
 }
@@ -149,6 +170,8 @@ std::span<const std::string_view> fuzz_seeds() {
         "OPTIONS /" + host + "Origin: https://a.example\r\nAccess-Control-Request-Method: PUT\r\n" +
             "Access-Control-Request-Headers: X-A\r\n\r\n",
         "GET /" + host + "\r\n" + pki::Certificate::from_pem(pem)->der(),
+        "GET /a?b" + host + "\r\nHTTP/1.0 200 OK\r\nX-User: ann\r\nSet-Cookie: a=b\r\n\r\n",
+        "GET /" + host + "\r\nHTTP/1.0 401 No\r\nWWW-Authenticate: Basic\r\n\r\n",
     };
   }();
   static const std::vector<std::string_view> seeds(inputs.begin(), inputs.end());

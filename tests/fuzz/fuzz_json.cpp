@@ -1,7 +1,10 @@
 #include "fuzz.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/api/request_text.hpp"
+#include "skiff/api/schema.hpp"
 #include "skiff/api/sharing.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/lib/base/log.hpp"
 
 using namespace skiff::api;
@@ -57,11 +60,17 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   skiff::log::set_level(skiff::log::Level::error);
   check_index(text);
+  const std::string utf8 = replace_invalid_utf8(text);
+  SKIFF_ASSERT(replace_invalid_utf8(utf8) == utf8, "the result is valid UTF-8");
   std::vector<std::string> duplicates;
   const auto v = parse_json(text, {}, &duplicates);
   if (!v) {
     SKIFF_ASSERT(!v.error().message.empty(), "an error says what is wrong");
     return 0;
+  }
+  if (!duplicates.empty()) {
+    const auto merged = merge_repeated_keys(*find_resource("", "v1", "pods")->type, text);
+    if (merged) check_lookups(*merged);
   }
   SKIFF_ASSERT(v->depth() <= 1000, "depth is bounded");
   const std::string compact = to_json(*v);
@@ -84,6 +93,8 @@ std::span<const std::string_view> fuzz_seeds() {
       R"({"kind":"Pod","apiVersion":"v1","metadata":{"managedFields":[{"fieldsV1":{"f:a":{}}}]},
           "spec":{"containers":[{"env":[{"a":1,"b":"\n"},{"a":1,"b":2},{"a":1,"b":2},{"a":1,"b":2},
           {"a":1,"b":2},{"a":1,"b":2}]}]},"status":{"conditions":[{"lastProbeTime":null}]}})",
+      R"({"metadata":{"labels":{"a":"b"}},"metadata":{"labels":{"c":"d"},"name":null},"spec":
+          {"containers":[{"name":"a"},{"image":"b"}],"containers":[{"args":["c"]}]}})",
       "[[[[[[[[]]]]]]]]",
       " \t\r\n{ \"a\" : [ 1 , 2 ] } ",
   };

@@ -1,9 +1,10 @@
 // Fuzzes the responses of an image registry and its token service: HTTP framing, challenges,
 // tokens, redirects and error documents. The responses repeat, so a client without limits would
-// never stop.
+// never stop. An HTTP probe, which follows redirects too, gets the same responses.
 #include "fuzz.hpp"
 #include "image/digest.hpp"
 #include "image/registry.hpp"
+#include "node/kubelet/prober/actions.hpp"
 #include "scripted_server.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -27,6 +28,14 @@ Task<void> pull(Env env, std::vector<RegistryAuth> auths) {
   if (blob) (void)co_await (*blob)->read_all(1000);  // the input may make it fail
 }
 
+Task<void> probe(Env env) {
+  http::Client client(env);
+  http::ClientRequest request;
+  request.url = std::string(test::ScriptedServer::kUrl) + "/a/b?c";
+  const auto response = co_await kubelet::http_get(&client, request);
+  if (response) (void)co_await kubelet::read_body_start(response->get());  // it may fail
+}
+
 void check_request(std::string_view request) {
   static const std::set<std::string_view> names = {
       "Host", "User-Agent", "Accept", "Range", "Authorization", "Content-Type", "Content-Length"};
@@ -46,7 +55,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   std::vector<RegistryAuth> auths = {{"user", "password", ""}, {"", "", "refresh"}};
   auths.resize(size % 3);
   std::size_t requests = 0;
-  server.run(pull(server.loop.env, auths), [&](std::string_view request) {
+  const auto respond = [&](std::string_view request) {
     check_request(request);
     SKIFF_ASSERT(requests < 500, "the number of requests is bounded");
     std::string_view rest = responses[requests++ % responses.size()];
@@ -55,7 +64,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
       response += std::string(line) + "\r\n";
     }
     return response + "Connection: close\r\n\r\n" + std::string(rest);
-  });
+  };
+  server.run(pull(server.loop.env, auths), respond);
+  requests = 0;
+  server.run(probe(server.loop.env), respond);
   return 0;
 }
 

@@ -1,4 +1,5 @@
 #include "fuzz.hpp"
+#include "skiff/api/request_text.hpp"
 #include "skiff/api/value.hpp"
 
 using namespace skiff::api;
@@ -8,6 +9,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   std::vector<std::string> duplicates;
   const auto v = parse_yaml(text, {}, &duplicates);
   if (!v) SKIFF_ASSERT(!v.error().message.empty(), "an error says what is wrong");
+  (void)parse_yaml_request(text, &duplicates);
   const auto stream = parse_yaml_stream(text);
   // kubectl also splits at `---#`, which is no separator in YAML.
   if (stream && text.find("---#") == std::string_view::npos)

@@ -13,12 +13,13 @@ HERE = pathlib.Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build-fuzz"
 FIRST_ROUND_SECONDS, MIN_INPUTS, MAX_KEPT_BYTES = 5, 50_000, 16 * 1024
 TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.cpp") if path.stem != "fuzz_main")
-# The parsers that are reachable without credentials, and the stream protocols.
-EXPOSED = [
-    *("tls", "http", "http2", "jwt", "csr", "skiff_api"),
-    *("ingress", "ingress_policy", "h2c", "dns", "dns_server"),
-    *("spdy", "streams", "tunnel", "raft", "shim", "kubelet"),
-]
+# The targets that neither an anonymous peer nor a tenant reaches, by the source of their input.
+NOT_EXPOSED = {
+    "an administrator": ["age", "kubectl", "s3", "scheduler"],
+    "a server or its datastore": ["etcd", "history_block", "raft", "seal", "snapshot", "tunnel"],
+    "a program on the node": ["cni", "shim"],
+}
+EXPOSED = [name for name in TARGETS if not any(name in names for names in NOT_EXPOSED.values())]
 # The short string literals in these folders of src are a target's dictionary.
 KEYWORDS = {
     "api": ["controlplane/apiserver/handlers"],
@@ -79,7 +80,14 @@ def fuzz_until_level(run, corpus, options):
 
 def fuzz(name, options):
     """Returns False if the target failed."""
-    corpus = BUILD / "fuzz" / name
+    program, corpus = BUILD / "tests" / "fuzz" / f"fuzz_{name}", BUILD / "fuzz" / name
+    # The program changes only with the sources that it contains.
+    passed, digest = corpus.with_suffix(".passed"), hashlib.sha256(program.read_bytes()).hexdigest()
+    if options.exposed and not options.keep and passed.exists():
+        last_digest, seconds, result = passed.read_text().split(" ", 2)
+        if last_digest == digest and int(seconds) >= options.seconds:
+            print(f"{name}: {result} (an earlier run)", flush=True)
+            return True
     corpus.mkdir(parents=True, exist_ok=True)
     unpack_kept_inputs(name, corpus)
     log = corpus.with_suffix(".log")
@@ -98,14 +106,19 @@ def fuzz(name, options):
 
     def run(*arguments):
         with open(log, "w") as errors:
-            subprocess.run([BUILD / "tests" / "fuzz" / f"fuzz_{name}", *arguments, *flags], stderr=errors, check=True)
+            subprocess.run([program, *arguments, *flags], stderr=errors, check=True)
         return log.read_text(errors="replace")
 
     try:
-        print(f"{name}: {fuzz_until_level(run, corpus, options)}", flush=True)
+        result = fuzz_until_level(run, corpus, options)
+        print(f"{name}: {result}", flush=True)
+        if options.exposed:
+            passed.with_suffix(".new").write_text(f"{digest} {options.seconds} {result}")
+            passed.with_suffix(".new").replace(passed)
         if options.keep:
             keep(name, run, corpus)
     except subprocess.CalledProcessError:
+        passed.unlink(missing_ok=True)
         print(f"{name}: FAILED; see {log}", flush=True)
         return False
     return True
@@ -118,13 +131,17 @@ def main():
     parser.add_argument(
         "--exposed",
         action="store_true",
-        help=f"use all of --seconds, even if coverage levels off; NAME then defaults to {', '.join(EXPOSED)}",
+        help="use all of --seconds, even if coverage levels off, and skip the targets that have had them since their "
+        "sources changed; NAME then defaults to those that an anonymous peer or a tenant reaches",
     )
+    parser.add_argument("--list", action="store_true", help="only print the selected targets")
     parser.add_argument("--keep", action="store_true", help="rewrite tests/fuzz/corpus from the inputs found")
     options = parser.parse_args()
     names = options.names or (EXPOSED if options.exposed else TARGETS)
     if unknown := set(names) - set(TARGETS):
         parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
+    if options.list:
+        sys.exit(print(*names, sep="\n"))
     os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull  # they are in each target's log
     # Faster. Replay a crash to see the stacks of allocations.
     os.environ.setdefault("ASAN_OPTIONS", "malloc_context_size=0:quarantine_size_mb=16")

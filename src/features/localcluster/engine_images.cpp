@@ -201,10 +201,10 @@ Task<Result<std::string>> EngineImages::update(const http::Query* query) {
   if (!is_wanted) co_return std::string();
   while (client_ == nullptr) co_await started_.wait();
   const KeyedMutex::Lock lock = co_await loads_.lock(name.to_string());
-  auto& last = last_loads_[name.to_string()];
+  const auto last = last_loads_[name.to_string()];
   if (last.first != image->id || last.second <= earlier_loads) {  // or another pod was faster
     SKIFF_CO_CHECK(co_await load(*image, name.to_string()));
-    last = {image->id, ++load_count_};
+    last_loads_[name.to_string()] = {image->id, ++load_count_};
   }
   co_return image->engine.name;
 }

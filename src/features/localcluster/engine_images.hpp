@@ -12,6 +12,7 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
+#include "skiff/lib/base/lru_map.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
@@ -69,8 +70,9 @@ class EngineImages {
   std::uint64_t inspection_count_ = 0;
   KeyedMutex loads_;  // by name
   std::uint64_t load_count_ = 0;
-  // By name, the engine's ID of the image that was loaded last, and load_count_ afterwards.
-  std::map<std::string, std::pair<std::string, std::uint64_t>> last_loads_;
+  // By name, the engine's ID of the image that was loaded last, and load_count_ afterwards. Only
+  // requests that have waited for that load need it.
+  LruMap<std::pair<std::string, std::uint64_t>> last_loads_{256};
 };
 
 }  // namespace skiff::localcluster

@@ -39,8 +39,12 @@ using api::corev1::Node;
 constexpr Duration kDebounce = 50ms;
 constexpr Duration kRouteRetryDelay = 5s;
 
-// Returns true if a Node update affects routes.
-bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
+// Returns true if a Node update affects routes. Each sync reads all Nodes.
+bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now, std::string_view own_name) {
+  const auto is_routed = [&](const Ptr<Node>& node) {
+    return node && (node->name() == own_name || !node->spec().pod_cidrs().empty());
+  };
+  if (!is_routed(before) && !is_routed(now)) return false;
   if (!before || !now) return true;
   return before->uid() != now->uid() ||
          before->annotations()[kKeyAnnotation] != now->annotations()[kKeyAnnotation] ||
@@ -296,7 +300,7 @@ RouteController::RouteController(Env env, client::Client& client,
     : state_(std::make_unique<State>(env, client, informers, std::move(options))) {
   State* state = state_.get();
   state->nodes.add_handler([state](const Ptr<Node>& before, const Ptr<Node>& now) {
-    if (affects_routes(before, now)) state->mark_dirty();
+    if (affects_routes(before, now, state->options.node_name)) state->mark_dirty();
   });
 }
 

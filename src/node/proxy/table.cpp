@@ -10,6 +10,8 @@ namespace skiff::proxy {
 namespace {
 
 constexpr std::size_t kLargeServiceElements = 500;
+constexpr std::size_t kLargeTableEndpoints = 2000;
+constexpr const char* kSpareOwner = "spare pickers";
 // By memory use: the state of a port besides its frontends, and the chains for a pool's size.
 constexpr std::size_t kElementsPerPort = 2, kElementsPerGroup = 4;
 
@@ -113,7 +115,16 @@ void Table::record_udp(Port& port, LiveTargets live, Losses& losses) {
   if (lost || opened) udp_changes_.push_back(std::move(now));
 }
 
+// The kernel checks every element of `endpoints` when a new chain refers to that map. While
+// Services grow or shrink, the same sizes recur, so a large table keeps their chains. Nothing jumps
+// to those.
+Changes Table::take_changes() {
+  ruleset_.set(kSpareOwner, endpoints_ >= kLargeTableEndpoints ? pickers_.reusable() : Items());
+  return ruleset_.take_changes();
+}
+
 Changes Table::take_everything() {
+  ruleset_.set(kSpareOwner, {});
   all_udp_changed_ = true;
   return ruleset_.take_everything();
 }

@@ -48,7 +48,7 @@ class Table {
   // Services without elements for which there is room by now. They need an update().
   std::vector<api::NamespacedName> fitting_again() const;
 
-  Changes take_changes() { return ruleset_.take_changes(); }
+  Changes take_changes();
   // Also marks all UDP ports as changed, because flows may have begun while the table was missing.
   Changes take_everything();
   // UDP ports whose frontends or endpoints changed since the last call.
@@ -115,8 +115,8 @@ class Table {
   std::map<std::string, Port> ports_;  // by ServicePort::id()
   std::map<api::NamespacedName, Service> services_;
   std::map<api::NamespacedName, std::vector<PodPort>> pods_;  // pods with hostPorts
-  std::unique_ptr<Shares> account_ =
-      std::make_unique<Shares>(SIZE_MAX / 2, Shares::WhenLargest::refuse_keeping_small);
+  std::unique_ptr<Shares> account_ = std::make_unique<Shares>(
+      SIZE_MAX / 2, Shares::WhenLargest::refuse_keeping_small, "service_rule_elements");
   std::map<api::NamespacedName, Shares::Lease> leases_;
   std::map<api::NamespacedName, std::size_t> refused_;  // the elements that each needs, at least
   std::vector<api::NamespacedName> refusals_;

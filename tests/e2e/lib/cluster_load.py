@@ -66,6 +66,7 @@ class History:
             wait_for(f"the namespace at {server}", lambda: http_status(server, "/api/v1/namespaces/history") == 200)
         pki = shutil.copytree(servers[0].data / "pki", self.file.with_name("pki"))  # faults may wipe any server
         urls = [server.api.url for server in servers]
+        urls *= 2 if len(urls) == 1 else 1  # the recorder follows a write with one at another server
         self.recorder = subprocess.Popen([*self.checker, "record", self.file, pki, *urls], stdin=subprocess.PIPE)
 
     def check(self, command="check", damaged=False):

@@ -82,14 +82,14 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Webhook(http.server.ThreadingHTTPServer):
-    """Answers JSON requests on loopback with respond(path, request), and keeps them in `requests`.
+    """Answers JSON requests with respond(path, request), and keeps them in `requests`.
     Serves STEM.crt, or a new certificate. `callers` has their Authorization headers and certificates' names."""
 
     request_queue_size = 128
 
-    def __init__(self, respond, scheme="https", stem=None):
-        super().__init__(("127.0.0.1", 0), _Handler)
-        self.respond, self.requests, self.url = respond, [], f"{scheme}://127.0.0.1:{self.server_port}"
+    def __init__(self, respond, scheme="https", stem=None, address="127.0.0.1"):
+        super().__init__((address, 0), _Handler)
+        self.respond, self.requests, self.url = respond, [], f"{scheme}://{address}:{self.server_port}"
         self.certificate, self.callers = None, []
         self.failures = []  # the status and headers of the next responses
         if scheme == "https":
@@ -121,11 +121,11 @@ class Webhook(http.server.ThreadingHTTPServer):
         }
 
 
-def admission_webhook(decide, stem=None):
+def admission_webhook(decide, stem=None, **options):
     """decide(path, request) returns the fields of the response, which allows by default. Also serves conversions."""
 
     def respond(path, review):
         response = {"uid": review["request"]["uid"], "allowed": True, **decide(path, review["request"])}
         return {**review, "request": None, "response": response}
 
-    return Webhook(respond, stem=stem)
+    return Webhook(respond, stem=stem, **options)

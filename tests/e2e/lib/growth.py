@@ -3,13 +3,14 @@
 The inputs are the fields of inflate.py, and the pairs of products.py."""
 import collections
 import contextlib
+import itertools
 import json
 import os
 import pathlib
 import re
 import time
 
-from api import CONNECTION_ERRORS, condition
+from api import CONNECTION_ERRORS
 from common import text_of
 from inflate import NAMESPACE, Inflater
 from manifests import RESTRICTED, binding, demo_pod, manifest
@@ -24,7 +25,9 @@ COUNTS = ("inodes", "watches", "writes")
 NOISE = Cost(input=0, seconds=0.15, mib=24, inodes=400, watches=20, writes=100)
 MAX_EXCESS = 2  # between n and 4n, a linear cost has 1, and a quadratic one 4
 MAX_BUSY_SECONDS = 10  # of CPU time without a pause
+MAX_REFUSALS = 3  # of a pair's objects of one kind, such as by a quota; the rest are not sent
 MERGE, APPLY = "application/merge-patch+json", "application/apply-patch+yaml"
+TABLE = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
 
 
 class StaysBusy(Exception):
@@ -53,13 +56,9 @@ def make_restricted(value):
     return value
 
 
-def has_settled(pod):
-    """Whether its node, if it has one, has tried all of its containers."""
-    if "nodeName" not in pod["spec"]:
-        return bool(condition(pod, "PodScheduled"))
-    statuses = pod["status"].get("containerStatuses")
-    is_over = pod["spec"]["nodeName"] == "absent" or pod["status"]["phase"] == "Failed"
-    return is_over or bool(statuses) and "ContainerCreating" not in str(statuses)
+def has_settled(row):
+    """Whether the pod's node, if it has one, has tried its containers."""
+    return row["Node"] == "<none>" or row["Status"] not in ("Pending", "ContainerCreating")
 
 
 class Meter(Inflater):
@@ -68,6 +67,8 @@ class Meter(Inflater):
     def replace_server(self):
         super().replace_server()
         self.api.create(binding("edit", "edit", "editor", "RoleBinding"))
+        # The node may still poll a Secret when the Ingress that names it has been deleted.
+        self.server.expected_refusal = "ingress: failed to read objects"
         self.writer = self.api
         self.clients = {user: self.api.as_user(user) for user in ("editor", None)}
         self.created, self.input, self.refusals = [], 0, []
@@ -76,14 +77,14 @@ class Meter(Inflater):
         """Of the server's own process: not of shims, DNS or the Ingress proxy."""
         return time.clock_gettime(~self.server.process.pid << 3 | 2)  # as clock_getcpuclockid(3) encodes it
 
-    def wait_until_idle(self):
+    def wait_until_idle(self, busy_seconds=MAX_BUSY_SECONDS):
         def is_runnable():
             threads = pathlib.Path(f"/proc/{self.server.process.pid}/task").glob("*/stat")
             return any(re.search(r"\) [RD] ", text_of(path)) for path in threads)
 
         began = before = self.cpu_seconds()
         while self.server.running:
-            if before - began > MAX_BUSY_SECONDS * cpu_factor():
+            if before - began > busy_seconds * cpu_factor():
                 raise StaysBusy()
             time.sleep(0.06)
             now = self.cpu_seconds()
@@ -91,12 +92,18 @@ class Meter(Inflater):
                 return
             before = now
 
-    def wait_for_pods(self, holds, seconds):
-        """Gives up silently, because a hostile pod may never get there."""
+    def wait_for_pods(self, holds, seconds, busy_seconds=MAX_BUSY_SECONDS):
+        """`holds` gets the rows of `kubectl get pods -o wide`, which are far smaller than the pods. Gives up silently,
+        because a hostile pod may never get there."""
+        path = self.api.path(
+            "pods", fieldSelector="spec.nodeName!=absent,metadata.name!=resident", includeObject="None"
+        )
         end = time.monotonic() + scaled(seconds)
         while True:
-            self.wait_until_idle()
-            pods = self.api.list("pods", fieldSelector="spec.nodeName!=absent,metadata.name!=resident")
+            self.wait_until_idle(busy_seconds)
+            table = self.api.expect(200, "GET", path, headers=TABLE)
+            columns = [column["name"] for column in table["columnDefinitions"]]
+            pods = [dict(zip(columns, row["cells"])) for row in table["rows"]]
             if holds(pods) or time.monotonic() > end:
                 return
             time.sleep(0.3)
@@ -117,33 +124,66 @@ class Meter(Inflater):
     def prepare(self, one):
         return one
 
-    def add_product(self, product, n):
-        for one in product.make(n):
+    def add_product(self, product, n, copies=1):
+        """The copies have other names, and so all refer to the objects of the first."""
+        refusals, parts = collections.Counter(), [
+            one if isinstance(one, Request) else self.prepare(one) for one in product.make(n)
+        ]
+        for copy, one in itertools.product(range(copies), parts):
             if isinstance(one, Request):
                 self.input += len(one.path) + len(str(one.headers))
                 self.clients[one.user].attempt("GET", one.path, headers=one.headers)
                 continue
-            one = self.prepare(one)
+            if refusals[one["kind"]] > MAX_REFUSALS:
+                continue
+            name = one["metadata"]["name"] + (f"-{copy}" if copy else "")
+            body = json.dumps({**one, "metadata": {**one["metadata"], "name": name}}).encode()
             path = self.api.path(f"{one['apiVersion']}/{one['kind']}")
-            if self.write("POST", path, json.dumps(one).encode()):
-                self.created.append(f"{path}/{one['metadata']['name']}")
+            if self.write("POST", path, body):
+                self.created.append(f"{path}/{name}")
                 if "status" in one:
-                    self.write("PATCH", self.created[-1] + "/status", json.dumps(one).encode(), MERGE)
+                    self.write("PATCH", self.created[-1] + "/status", body, MERGE)
+            else:
+                refusals[one["kind"]] += 1
+
+    def field_requests(self, case, n):
+        """Like creation(), with the changes of prepare()."""
+        path, requests = self.creation(case, next(self.numbers), n, self.prepare)
+        self.created.append(path)
+        return path, requests
+
+    def refusal(self, case, n):
+        """Returns the response if a dry run with n items is refused."""
+        *before, (method, target, body, *kind) = self.field_requests(case, n)[1]
+        for request in before:
+            self.write(*request)
+        headers = {"Content-Type": kind[0] if kind else "application/json"}
+        response = self.writer.request(method, target + "?dryRun=All", body, headers, timeout=300)
+        if before:
+            self.delete_all()
+        self.created.clear()
+        return response.text if response.status >= 300 else None
 
     def accepted_items(self, case, n):
-        """Returns n, or a little less than the limit that validation names for the field."""
-        method, target, body, *_ = self.creation(case, next(self.numbers), n)[1][-1]
-        response = self.send(method, target + "?dryRun=All", body)[1] if method == "POST" else b""
-        limit = re.search(rb"must have at most (\d+) items", response)
-        return min(n, max(4, int(limit[1]) * 99 // 100)) if limit else n
+        """Returns about the most items, up to n, with which the field is accepted; 0 if it never is."""
+        n = min(n, self.schemas.resolve(case.schemas[-1])[1].get("maxItems", n))
+        while n > 0 and (refusal := self.refusal(case, n)):
+            limit = re.search(r"must have at most (\d+) items", refusal)
+            below = int(limit[1]) - int(limit[1]) // 100 if limit else n  # admission adds some
+            n = below if below < n else n // 4
+        return n
 
-    def add_field(self, case, n):
-        path, requests = self.creation(case, next(self.numbers), n)
-        self.created.append(path)
-        for method, target, body, *kind in requests:
-            body = json.dumps(self.prepare(json.loads(body))).encode()
-            if not self.write(method, target, body, *kind):
-                return
+    def add_field(self, case, n, copies=1):
+        """Creates the object, and applies the first copy again as another manager."""
+        path, requests = self.field_requests(case, n)
+        name = path.rpartition("/")[2]
+        for copy in reversed(range(copies)):
+            suffix = f"-{copy}" if copy else ""
+            self.created += [path + suffix] if copy else []
+            for method, target, body, *kind in requests:
+                body = body.replace(f'"{name}"'.encode(), f'"{name}{suffix}"'.encode())
+                if not self.write(method, target.replace(name, name + suffix), body, *kind):
+                    return
         if "managedFields" not in case.path:
             self.write("PATCH", (path if method == "POST" else target) + "?fieldManager=other&force=true", body, APPLY)
 
@@ -154,6 +194,7 @@ class Meter(Inflater):
                 self.send("PATCH", path, b'{"metadata": {"finalizers": null}}', MERGE)
         self.created = []
         self.wait_for_pods(lambda pods: not pods and len(os.listdir(self.server.data / "kubelet/pods")) <= 1, 5)
+        self.send("DELETE", self.api.path("persistentvolumeclaims"))  # those of a StatefulSet outlive it
 
     def measure(self, add, *arguments):
         """Calls add_product() or add_field(), and deletes the objects again. Returns the Cost."""
@@ -171,8 +212,10 @@ class Meter(Inflater):
 
 # `restarted` is also true if the server hung. `stall` and `pod` are seconds of CPU time: the most that the event loop used
 # while another namespace's request was unanswered, and what the server used until that namespace's new pod was ready. `pod` is
-# None if it did not start, and `peak_mib` if the server has ended or stays busy.
-Outcome = collections.namedtuple("Outcome", "restarted stall pod peak_mib")
+# None if it did not start, and `peak_mib` if the server has ended, or stays busy after the deletions. `fault` is a
+# log line of an internal error, why the pod did not start, or None.
+Outcome = collections.namedtuple("Outcome", "restarted stall pod peak_mib fault")
+FAULT = re.compile(rb"unexpected exception|component failed")
 
 
 class Attacker(Meter):
@@ -189,7 +232,6 @@ class Attacker(Meter):
         self.api.create(manifest("ResourceQuota", "q", spec={"hard": {"pods": "10", "services": "10"}}))
         self.api.wait("resourcequota", "q", lambda quota: quota["status"]["used"])
         self.writer, self.victim = self.clients["editor"], self.api.in_namespace("default")
-        self.copy = 0
 
     def seed(self, kind):
         """Pod Security would refuse that of a pod, which prepare() has not seen yet."""
@@ -205,34 +247,40 @@ class Attacker(Meter):
         return [case for case in self.cases() if case.kind.name in kinds and case.path[0] != "status"]
 
     def prepare(self, one):
-        """Pods run for real. The copies of a pair have other names, and so all refer to the objects of the first."""
+        """Pods run for real."""
         one.pop("status", None)
         if one.get("spec", {}).get("nodeName") == "absent":
             del one["spec"]["nodeName"]
-        if self.copy:
-            one["metadata"]["name"] += f"-{self.copy}"
         return make_restricted(one)
 
     def attack(self, moves):
         """`moves` are (add_product or add_field, its input, n, copies). Returns the Outcome."""
         pid, self.prober.longest, pod = self.server.process.pid, 0.0, None
+        fault = None
+        self.refusals, logged, restarted, peak_mib = [], self.server.log_file.stat().st_size, False, None
         pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")
         try:
-            for add, source, n, copies in moves:
-                for i in range(copies):
-                    self.copy = i if add == self.add_product else 0
-                    add(source, n)
+            for add, *arguments in moves:
+                add(*arguments)
             name, before = f"victim-{next(self.numbers)}", self.cpu_seconds()
-            with contextlib.suppress(AssertionError):  # it is refused, or does not start
+            try:
                 self.victim.create(demo_pod(name))
                 self.victim.wait_ready(name, seconds=30)
                 pod = round(self.cpu_seconds() - before, 2)
-            self.wait_for_pods(lambda pods: all(map(has_settled, pods)), 3)
+            except AssertionError as problem:  # it is refused, or does not start
+                fault = str(problem)[:300]
+            # Containers that fail can keep the node at work, which is harmless if it ends with their pods.
+            with contextlib.suppress(StaysBusy):
+                self.wait_for_pods(lambda pods: all(map(has_settled, pods)), 1, busy_seconds=2)
             self.send("DELETE", self.victim.path("pod", name))
             self.delete_all()
-            return Outcome(False, round(self.prober.longest, 2), pod, peak_kib(pid) >> 10)
+            peak_mib = peak_kib(pid) >> 10
         except StaysBusy:
-            return Outcome(False, round(self.prober.longest, 2), pod, None)
+            pass
         except CONNECTION_ERRORS:
             self.server.process.wait(10)
-            return Outcome(True, round(self.prober.longest, 2), pod, None)
+            restarted = True
+        with open(self.server.log_file, "rb") as log:
+            log.seek(logged)
+            fault = next((line[:300].decode(errors="replace") for line in log if FAULT.search(line)), fault)
+        return Outcome(restarted, round(self.prober.longest, 2), pod, peak_mib, fault)

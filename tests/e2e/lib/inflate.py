@@ -5,6 +5,7 @@ A stall is measured in CPU time of the loop's thread, so it does not depend on t
 import collections
 import contextlib
 import copy
+import functools
 import http.client
 import itertools
 import json
@@ -17,6 +18,7 @@ import time
 from api import CONNECTION_ERRORS
 from common import SANITIZER
 from extensions import DEFINITIONS
+from field_examples import EXAMPLES, PATHS, PLACES, REFERENCES, SIBLINGS, STRINGS
 from memory_cgroup import limit_memory
 from nodes import Server
 from seeds import FIELDS, NAMES, create_from_yaml, signing_request
@@ -79,118 +81,6 @@ SEEDS = {
     "validation: {hostname: a.test, caCertificateRefs: [{group: '', kind: ConfigMap, name: a}]}}",
     "referencegrants": "spec: {from: [{group: '', kind: A, namespace: a}], to: [{group: '', kind: Secret}]}",
 }
-# Valid list items and nested objects where the required fields alone are not valid, by type name. # is the item's index.
-EXAMPLES = {
-    "Container": {"name": "n#", "image": "absent", "imagePullPolicy": "Never"},
-    "ContainerPort": {"containerPort": "#"},
-    "EnvVar": {"name": "N#", "value": "$(N1)"},
-    "EnvFromSource": {"configMapRef": {"name": "kube-root-ca.crt"}, "prefix": "n#"},
-    "VolumeMount": {"name": "v", "mountPath": "/n#"},
-    "Volume": {"name": "n#"},
-    "VolumeProjection": {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "n#"}]}},
-    "KeyToPath": {"key": "ca.crt", "path": "n#"},
-    "ConfigMapVolumeSource": {"name": "kube-root-ca.crt"},
-    "DownwardAPIVolumeFile": {"path": "n#", "fieldRef": {"fieldPath": "metadata.name"}},
-    "ExecAction": {"command": ["a"]},
-    "HTTPGetAction": {"port": 80},
-    "HostAlias": {"ip": "10.9.#", "hostnames": ["a"]},
-    "Toleration": {"key": "n#", "operator": "Exists"},
-    "Taint": {"key": "n#", "effect": "NoSchedule"},
-    "LabelSelectorRequirement": {"key": "n#", "operator": "NotIn", "values": ["a"]},
-    "NodeSelectorRequirement": {"key": "n#", "operator": "NotIn", "values": ["a"]},
-    "NodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "DoesNotExist"}]}]},
-    "NodeSelectorTerm": {"matchExpressions": [{"key": "n#", "operator": "DoesNotExist"}]},
-    "PreferredSchedulingTerm": {"weight": 1, "preference": {"matchExpressions": [{"key": "n#", "operator": "Exists"}]}},
-    "PodAffinityTerm": {"topologyKey": "n#", "labelSelector": {}},
-    "WeightedPodAffinityTerm": {"weight": 1, "podAffinityTerm": {"topologyKey": "n#", "labelSelector": {}}},
-    "TopologySpreadConstraint": {
-        "maxSkew": 1,
-        "topologyKey": "n#",
-        "whenUnsatisfiable": "ScheduleAnyway",
-        "labelSelector": {},
-    },
-    "PodResourceClaim": {"name": "n#", "resourceClaimName": "n#"},
-    "OwnerReference": {"apiVersion": "v1", "kind": "ConfigMap", "name": "n#", "uid": "n#"},
-    "PersistentVolumeClaim": {
-        "metadata": {"name": "n#"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}},
-    },
-    "ServicePort": {"name": "n#", "port": "#"},
-    "EndpointPort": {"name": "n#", "port": "#"},
-    "EndpointAddress": {"ip": "10.9.#"},
-    "EndpointSubset": {"addresses": [{"ip": "10.9.#"}], "ports": [{"name": "a", "port": "#"}]},
-    "LoadBalancerIngress": {"ip": "10.9.#"},
-    "IPBlock": {"cidr": "10.0.0.0/8"},
-    "NetworkPolicyPeer": {"podSelector": {"matchLabels": {"n#": "a"}}},
-    "NetworkPolicyPort": {"port": "#"},
-    "NetworkPolicyIngressRule": {"ports": [{"port": "#"}]},
-    "NetworkPolicyEgressRule": {"ports": [{"port": "#"}]},
-    "IngressRule": {
-        "host": "n#.example",
-        "http": {
-            "paths": [
-                {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "n#", "port": {"number": 80}}}}
-            ]
-        },
-    },
-    "HTTPIngressPath": {
-        "path": "/n#",
-        "pathType": "Prefix",
-        "backend": {"service": {"name": "a", "port": {"number": 80}}},
-    },
-    "IngressTLS": {"hosts": ["n#.example"], "secretName": "n#"},
-    "PolicyRule": {"verbs": ["get"], "apiGroups": [""], "resources": ["n#"]},
-    "Subject": {"kind": "User", "name": "n#"},
-    "LimitRangeItem": {"type": "example.com/n#"},
-    "MetricSpec": {
-        "type": "Resource",
-        "resource": {"name": "n#", "target": {"type": "Utilization", "averageUtilization": 50}},
-    },
-    "Validation": {"expression": "# > 0"},
-    "Variable": {"name": "n#", "expression": "#"},
-    "ValidationRule": {"rule": "# > 0"},
-    "RuleWithOperations": {"apiGroups": ["n#"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["a"]},
-    "NamedRuleWithOperations": {
-        "apiGroups": ["n#"],
-        "apiVersions": ["v1"],
-        "operations": ["CREATE"],
-        "resources": ["a"],
-    },
-    "ValidatingWebhook": {
-        "name": "n#.example.com",
-        "clientConfig": {"url": "https://a.invalid"},
-        "sideEffects": "None",
-        "admissionReviewVersions": ["v1"],
-    },
-    "JSONSchemaProps": {"type": "string"},
-    "CustomResourceDefinitionVersion": {
-        "name": "v#",
-        "served": True,
-        "storage": False,
-        "schema": {"openAPIV3Schema": {"type": "object"}},
-    },
-    "Quantity": "1",
-    "IntOrString": "#",
-    "Time": "2026-01-01T00:00:00Z",
-    "MicroTime": "2026-01-01T00:00:00.000000Z",
-}
-EXAMPLES["MutatingWebhook"] = EXAMPLES["ValidatingWebhook"]
-# The same for strings, and for the keys of maps, by field name.
-STRINGS = {
-    "finalizers": "example.com/n#",
-    "externalIPs": "10.9.#",
-    "except": "10.9.#/32",
-    "loadBalancerSourceRanges": "10.9.#/32",
-    "addresses": "10.9.#",
-    "ip": "10.9.#",
-    "status": "True",
-    "limits": "example.com/n#",
-    "requests": "example.com/n#",
-    "hard": "count/n#",
-    "capacity": "example.com/n#",
-    "allocatable": "example.com/n#",
-    "nonResourceURLs": "/n#",
-}
 
 Kind = collections.namedtuple("Kind", "name plural collection api_version has_status schema")
 Case = collections.namedtuple(
@@ -207,22 +97,25 @@ class Schemas:
         name = schema.get("$ref", "").rpartition("/")[2]
         return name.rpartition(".")[2], self.definitions.get(name, schema)
 
-    def example(self, schema, field):
+    def example(self, schema, place):
+        """`place` is the field's whole name."""
         name, schema = self.resolve(schema)
-        if name in EXAMPLES:
-            return copy.deepcopy(EXAMPLES[name])
+        if (known := look_up(PLACES, place) or EXAMPLES.get(name)) is not None:
+            return copy.deepcopy(known)
         if "enum" in schema:
             return schema["enum"][0]
         kind = schema.get("type", "object")
         if kind == "object":
             wanted = schema.get("required", []) + ["name"]
             return {
-                key: self.example(value, key) for key, value in schema.get("properties", {}).items() if key in wanted
+                key: self.example(value, f"{place}.{key}")
+                for key, value in schema.get("properties", {}).items()
+                if key in wanted
             }
         if kind == "array":
-            return [self.example(schema["items"], field)]
+            return [self.example(schema["items"], place + ".0")]
         if kind == "string":
-            return "YQ==" if schema.get("format") == "byte" else STRINGS.get(field, "n#")
+            return "YQ==" if schema.get("format") == "byte" else string_for(place)
         return False if kind == "boolean" else "#"
 
     def fields(self, schema, seen, path=(), schemas=()):
@@ -243,43 +136,62 @@ class Schemas:
             if path or key not in ("apiVersion", "kind"):
                 yield from self.fields(child, seen, path + (key,), schemas + (child,))
 
-    def inflated(self, schema, field, max_items):
+    def inflated(self, schema, place, max_items):
         name, schema = self.resolve(schema)
         kind = schema.get("type", "object")
         if kind in ("integer", "number") or name == "IntOrString":
             return 2**63 - 1 if schema.get("format") == "int64" else 2**31 - 1
-        if kind == "string" and field.lower().endswith("path") and max_items < MAX_ITEMS:
-            return "a/" * (max_items // 5) + "a"  # deep, and short enough to be used
+        if kind == "string" and place.lower().endswith("path") and max_items < MAX_ITEMS:
+            start, segment = look_up(PATHS, place)
+            return start + segment * (max_items // 5 + 1)  # deep, and short enough to be used
         if kind == "string":
             return ("9" if name == "Quantity" else "a") * (FIELD_BYTES * max_items // MAX_ITEMS)
         inner = schema.get("items") or schema.get("additionalProperties")
-        item = json.dumps(self.example(inner, field) if isinstance(inner, dict) else "a")
+        inner_place = place + (".0" if kind == "array" else ".*")
+        item = json.dumps(self.example(inner, inner_place) if isinstance(inner, dict) else "a")
         if kind == "object":
-            item = json.dumps(STRINGS.get(field, "n#")) + ":" + item
+            item = json.dumps(string_for(place)) + ":" + item
         count = min(max_items, schema.get("maxItems", max_items), FIELD_BYTES // (len(item) + 10))
         items = ",".join(numbered(item, i + 1) for i in range(count))
         return json.loads(f"[{items}]" if kind == "array" else "{" + items + "}")
 
     def document(self, seed, case, max_items):
         document = parent = copy.deepcopy(seed)
-        field = ""
+        place = case.kind.name
         for depth, (key, schema) in enumerate(zip(case.path, case.schemas)):
-            field = key if key not in (0, "*") else field
-            key = numbered(STRINGS.get(field, "n#"), 1) if key == "*" else key
-            if depth >= 2 and case.path[depth - 2] == "volumes" and key != "name":
-                parent.pop("emptyDir", None)  # a volume has one source
+            place += f".{key}"
+            key = numbered(string_for(place), 1) if key == "*" else key
+            for sibling, wanted in (look_up(SIBLINGS, place) or {}).items():
+                parent[sibling] = copy.deepcopy(wanted)
+                if wanted is None:
+                    del parent[sibling]
             if key == 0 and not parent:
                 parent.append(None)
             if depth == len(case.path) - 1:
-                value, old = self.inflated(schema, field, max_items), parent[key] if key == 0 else parent.get(key)
+                value, old = self.inflated(schema, place, max_items), parent[key] if key == 0 else parent.get(key)
                 # Other fields of the seed may refer to what it already has.
                 if isinstance(value, list) and old and old[0] != value[0]:
                     value = old + value[len(old) :]
                 parent[key] = {**old, **value} if isinstance(value, dict) and old else value
             elif not (parent[key] if key == 0 else parent.get(key)):
-                parent[key] = json.loads(numbered(json.dumps(self.example(schema, field)), 1))
+                parent[key] = json.loads(numbered(json.dumps(self.example(schema, place)), 1))
             parent = parent[key]
+        if complete := look_up(REFERENCES, place):
+            complete(document, parent)
         return document
+
+
+@functools.cache
+def ends_with(place, regex):
+    return bool(re.search(f"(?:{regex})$", place))
+
+
+def look_up(table, place):
+    return next((value for regex, value in table.items() if ends_with(place, regex)), None)
+
+
+def string_for(place):
+    return STRINGS.get(place.rstrip(".0*").rpartition(".")[2], "n#")
 
 
 def numbered(text, i):
@@ -421,18 +333,25 @@ class Inflater:
                 return
             before = now
 
-    def creation(self, case, number, max_items):
+    def creation(self, case, number, max_items, prepare=lambda document: document):
         """Returns the object's path, and the arguments of send() that create it. The last carries the field."""
         kind = case.kind
         seed = self.seed(kind)
         if kind.plural not in NAMES:
             seed["metadata"]["name"] = f"sample-{number}"
         path = f"{kind.collection}/{seed['metadata']['name']}"
-        body = json.dumps(self.schemas.document(seed, case, max_items)).encode()
+        document = prepare(self.schemas.document(seed, case, max_items))
+        body = json.dumps(document).encode()
         if case.path[0] == "status" and kind.has_status:
-            patch = "PATCH", path + "/status", body, "application/merge-patch+json"
-            return path, [("POST", kind.collection, json.dumps(seed).encode()), patch]
-        return path, [("POST", kind.collection, body)]
+            subresource = "/status"
+            del document["status"]
+        elif case.path[:2] == ("spec", "ephemeralContainers"):
+            subresource = "/ephemeralcontainers"
+            del document["spec"]["ephemeralContainers"]
+        else:
+            return path, [("POST", kind.collection, body)]
+        patch = "PATCH", path + subresource, body, "application/merge-patch+json"
+        return path, [("POST", kind.collection, json.dumps(document).encode()), patch]
 
     def exercise(self, case, number, max_items=MAX_ITEMS):
         """Creates, updates, applies and deletes the object. Returns the status of the write that carried the field."""

@@ -2,24 +2,25 @@
 
 Each function yields manifests, or Requests. The size of its input is proportional to n."""
 import collections
+import socket
 
 from inflate import NAMESPACE
 from manifests import demo_pod, manifest, service
 
 Request = collections.namedtuple("Request", "user path headers", defaults=[{}])  # a GET; `user` is a token or None
-Product = collections.namedtuple("Product", "name make n by_nature")
+Product = collections.namedtuple("Product", "name make n by_nature in_attacks", defaults=[True])
 PRODUCTS = {}
-NETWORKING = "networking.k8s.io/v1"
+NETWORKING, GATEWAY = "networking.k8s.io/v1", "gateway.networking.k8s.io/v1"
 NEVER_STARTS = {"image": "absent", "imagePullPolicy": "Never"}
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 REPEATS = 40  # of a request, which is too small to be measured alone
 
 
-def product(n, by_nature=False):
-    """It is measured at n and 4n. `by_nature`: the result that Kubernetes asks for has n * n parts."""
+def product(n, by_nature=False, in_attacks=True):
+    """It is measured at n and 4n. `by_nature`: the result that Kubernetes asks for has n * n parts. Attacks take up to 8n."""
 
     def register(make):
-        PRODUCTS[make.__name__] = Product(make.__name__, make, n, by_nature)
+        PRODUCTS[make.__name__] = Product(make.__name__, make, n, by_nature, in_attacks)
 
     return register
 
@@ -223,13 +224,77 @@ def budgets_and_pods(n):
     yield from (remote_pod(i, {"app": f"a{i}"}) for i in range(n))
 
 
+def idle_workload(kind, name, app):
+    template = {"metadata": {"labels": {"app": app}}, "spec": demo_pod("a")["spec"]}
+    spec = {"replicas": 0, "selector": {"matchLabels": {"app": app}}, "template": template}
+    return manifest(kind, name, "apps/v1", {"labels": {"app": app}}, spec=spec)
+
+
 @product(100)
 def replica_sets_and_orphans(n):
     yield from (remote_pod(i, {"app": "orphan"}) for i in range(n))
-    for i in range(n):
-        template = {"metadata": {"labels": {"app": f"a{i}"}}, "spec": demo_pod("a")["spec"]}
-        spec = {"replicas": 0, "selector": {"matchLabels": {"app": f"a{i}"}}, "template": template}
-        yield manifest("ReplicaSet", f"r{i}", "apps/v1", spec=spec)
+    yield from (idle_workload("ReplicaSet", f"r{i}", f"a{i}") for i in range(n))
+
+
+@product(100)
+def deployments_and_orphans(n):
+    yield from (idle_workload("Deployment", f"d{i}", f"a{i}") for i in range(n))
+    yield from (idle_workload("ReplicaSet", f"r{i}", "orphan") for i in range(n))
+
+
+def containers(n, prefix="c", **fields):
+    return [{"name": f"{prefix}{i}", **NEVER_STARTS, **fields} for i in range(n)]
+
+
+@product(120)
+def containers_and_statuses(n):
+    yield demo_pod("p", containers=containers(2 * n))
+
+
+# Thousands of processes are a matter for a quota on memory.
+@product(40, in_attacks=False)
+def running_containers_and_probes(n):
+    running = [
+        {
+            "name": name,
+            "image": "skiff/demo",
+            "args": [f"--port={port}"],
+            "readinessProbe": {"tcpSocket": {"port": port}},
+        }
+        for name, port in zip(keys(n), range(10_000, 60_000))
+    ]
+    yield demo_pod("p", containers=running)
+
+
+@product(60)
+def sidecar_resources_and_init_containers(n):
+    sidecars = containers(n, "s", restartPolicy="Always")
+    for one in sidecars:
+        one["resources"] = {"limits": {f"a.b/{one['name']}-{key}": 1 for key in keys(20)}}
+    yield demo_pod("p", initContainers=sidecars + containers(n, "i"))
+
+
+@product(120)
+def mounts_of_containers_and_volumes(n):
+    mounts = [{"name": f"k{n - 1}", "mountPath": "/" + key} for key in keys(15)]
+    volumes = [{"name": key} for key in keys(n)]
+    yield demo_pod("p", containers=containers(n, volumeMounts=mounts), volumes=volumes, nodeSelector={"absent": "x"})
+
+
+@product(120)
+def container_claims_and_pod_claims(n):
+    claims = [{"name": key, "resourceClaimName": key} for key in keys(2 * n)]
+    resources = {"claims": [{"name": claim["name"]} for claim in claims]}
+    yield demo_pod(
+        "p", containers=containers(25, resources=resources), resourceClaims=claims, nodeName=socket.gethostname()
+    )
+
+
+@product(60)
+def pod_claims_and_templates(n):
+    spec = {"spec": {"devices": {"requests": [{"name": "a", "exactly": {"deviceClassName": "a"}}]}}}
+    yield manifest("ResourceClaimTemplate", "t", "resource.k8s.io/v1", spec=spec)
+    yield demo_pod("p", resourceClaims=[{"name": key, "resourceClaimTemplateName": "t"} for key in keys(2 * n)])
 
 
 @product(240)
@@ -258,12 +323,27 @@ def ingresses_of_one_host(n):
     yield from (ingress(f"i{i}", [rule("a.test", [(f"s{i}", 80)])]) for i in range(n))
 
 
+@product(150)
+def ingresses_of_their_own_hosts(n):
+    for i in range(n):
+        paths = [(f"s{i}", port["port"]) for port in ports(5)]
+        yield ingress(f"i{i}", [rule(f"h{i}.test", paths)], tls=[{"secretName": f"t{i}"}])
+
+
+@product(100)
+def routes_of_one_gateway(n):
+    listeners = [{"name": "a", "port": 8080, "protocol": "HTTP"}]
+    yield manifest("Gateway", "g", GATEWAY, spec={"gatewayClassName": "skiff", "listeners": listeners})
+    for i in range(n):
+        spec = {"parentRefs": [{"name": "g"}], "hostnames": [f"h{i}.test"]}
+        yield manifest("HTTPRoute", f"r{i}", GATEWAY, spec=spec)
+
+
 @product(50)
 def limit_ranges_and_containers(n):
     limits = [{"type": f"example.com/t{i}"} for i in range(n)]
     yield manifest("LimitRange", "l", spec={"limits": limits})
-    containers = [{"name": f"c{i}", **NEVER_STARTS} for i in range(n)]
-    yield demo_pod("p", containers=containers, nodeSelector={"absent": "x"})
+    yield demo_pod("p", containers=containers(n), nodeSelector={"absent": "x"})
 
 
 @product(60)

@@ -118,14 +118,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class S3:
-    """Serves `bucket` at https://127.0.0.1:PORT. Files in `directory`: s3.crt, its CA, and s3.keys."""
+    """Serves `bucket` at https://IP:PORT. Files in `directory`: s3.crt, its CA, and s3.keys."""
 
-    def __init__(self, directory, port, bucket="backups"):
+    def __init__(self, directory, port, bucket="backups", ip="127.0.0.1"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False
         self.certificate, self.credentials = f"{directory}/s3.crt", f"{directory}/s3.keys"
         self.flags = [
             "--s3-endpoint",
-            f"https://127.0.0.1:{port}",
+            f"https://{ip}:{port}",
             "--s3-endpoint-ca",
             self.certificate,
             "--s3-credentials",
@@ -133,9 +133,9 @@ class S3:
         ]
         with open(self.credentials, "w") as out:
             out.write(f"[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n")
-        names = ["-subj", "/CN=s3", "-addext", "subjectAltName=IP:127.0.0.1"]
+        names = ["-subj", "/CN=s3", "-addext", f"subjectAltName=IP:{ip}"]
         openssl("req", "-x509", *NEW_KEY, *names, "-keyout", f"{directory}/s3.key", "-out", self.certificate)
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
+        self.server = http.server.ThreadingHTTPServer((ip, port), Handler)
         self.server.store = self
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.certificate, f"{directory}/s3.key")

@@ -349,12 +349,12 @@ def a_power_cut_before_the_new_version_has_started():
     machine.run(f"/tmp/new install; cmp /tmp/new {INSTALLED}")
 
 
-def the_ca_is_renewed_after_a_clock_step_and_after_years_without_power():
+def the_ca_is_renewed_after_years_without_power_and_after_a_clock_step():
     expiry = "openssl x509 -in /var/lib/skiff/pki/ca.crt -noout -enddate | grep"
-    machine.run("date -s 2040-01-01")
-    machine.until(f"{expiry} 2049 && {READY}")
     machine.shut_down("poweroff")
-    machine.boot(clock="2060-06-01")
+    machine.boot(clock="2040-01-01")  # systemd resets a clock that is over 15 years later than its own build
+    machine.until(f"{expiry} 2049 && {READY}")
+    machine.run("date -s 2060-06-01")
     machine.until(f"{expiry} 2070 && {READY}")
     the_pod_runs()
     machine.run(f"date -s @{int(time.time())}")
@@ -535,7 +535,7 @@ STEPS = [
     a_version_that_keeps_crashing_is_rolled_back_but_a_power_cut_does_not_count,
     a_power_cut_while_an_upgrade_saves_the_state,
     a_power_cut_before_the_new_version_has_started,
-    the_ca_is_renewed_after_a_clock_step_and_after_years_without_power,
+    the_ca_is_renewed_after_years_without_power_and_after_a_clock_step,
     pods_run_without_the_memory_controller_and_status_says_so,
     power_cuts_during_skiff_install_and_the_first_start,
 ]

@@ -58,8 +58,8 @@ def converted(widget, api_version):
     return {**widget, "apiVersion": api_version}
 
 
-def conversion_webhook():
-    """It fails unless its attribute `works` returns true."""
+def conversion_webhook(**options):
+    """It fails unless its attribute `works` returns true. `options` are those of Webhook."""
 
     def decide(_, request):
         if not hook.works():
@@ -67,7 +67,7 @@ def conversion_webhook():
         objects = [converted(one, request["desiredAPIVersion"]) for one in request["objects"]]
         return {"result": {"status": "Success"}, "convertedObjects": objects}
 
-    hook = admission_webhook(decide)
+    hook = admission_webhook(decide, **options)
     hook.works = lambda: True
     return hook
 

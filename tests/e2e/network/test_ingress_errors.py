@@ -147,6 +147,11 @@ def test_the_access_log_cuts_long_fields(server):
     assert len(line) < 5000
 
 
+def test_the_access_log_names_the_protocol(server):
+    run("curl", "-ks", "--http2", "https://127.0.0.1/second")
+    wait_for("the entry", lambda: '"GET /second HTTP/2.0"' in text_of(server.data / "logs/ingress.log"))
+
+
 def test_a_lookup_that_hangs_does_not_stop_the_others(server, name_server):
     server.api.create(external_name("hung", "hung.test"), ingress("hung", backend="hung"))
     while b"hung" not in name_server.recv(512):

@@ -169,6 +169,24 @@ def test_they_do_not_wait_for_the_disk(tmp_path):
 
 
 @pytest.mark.full
+def test_skiff_does_not_wait_for_the_disk_of_its_log(tmp_path):
+    (disk := tmp_path / "disk").mkdir()
+    loop_disks.mount_new(disk)
+    node = Server("--log-level", "debug")  # which logs each request
+    node.log_file = disk / "log"
+    node.start()
+    run("fsfreeze", "--freeze", disk)
+    try:
+        node.api.create(manifest("ConfigMap", "written"))
+        node.api.get("configmap", "written")
+        assert "configmaps/written" not in node.log()
+    finally:
+        run("fsfreeze", "--unfreeze", disk)
+    node.stop()
+    assert "configmaps/written" in node.log() and "dropped lines" not in node.log()
+
+
+@pytest.mark.full
 def test_an_agent_keeps_its_configuration_without_a_server_and_then_catches_up():
     a, b = Cluster(servers="a", agents="b").start()
     add_local_addresses(BACKEND)

@@ -187,6 +187,7 @@ def leave_messages_unfinished(server):
         connection.sendall(message(b"0", first=0x01))
         fill(connection, message(b"A" * 60_000, first=0x00))
     assert status == 429
+    server.api.in_namespace("hostile").wait_event("box", "TooManyStreams")
     before = open_pipes(server)
     check_others_are_served(server)
     wait_for("a displaced session to end", lambda: open_pipes(server) < before, 30)

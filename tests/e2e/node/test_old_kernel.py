@@ -101,6 +101,21 @@ def test_propagation_needs_a_mount_that_propagates(server, volume, propagation, 
     assert (error or "started") in server.run_script(BUSYBOX, "echo started", {"/v": host_path(source)}, **fields)
 
 
+@pytest.mark.full
+def test_the_mount_table_is_not_read_for_each_mount(server, volume):
+    source, count = sandbox.directory(), 300
+    sh(f"mount --bind {volume} {source} && mount --make-rshared {source}")
+
+    def bytes_read(mode):
+        mounts = [mounted(f"/m{i}", "v0", mountPropagation=mode) for i in range(count)]
+        before = int(text_of(f"/proc/{server.process.pid}/io").split()[1])
+        assert server.run_script(BUSYBOX, "echo started", {"/v": host_path(source)}, volumeMounts=mounts) == "started"
+        return int(text_of(f"/proc/{server.process.pid}/io").split()[1]) - before
+
+    table = len(text_of(f"/proc/{server.process.pid}/mountinfo"))
+    assert bytes_read("HostToContainer") - bytes_read("None") < table * count / 2
+
+
 def test_executable_of_the_shim_and_null_device_of_the_host_are_read_only(server, api):
     start_pods(api, busybox_pod("pod", container={"command": ["sleep", "1001"]}))
     pid = wait_for("its process", lambda: process_with("sleep", "1001"))

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/shares.hpp"
 
 namespace skiff::runtime {
 
@@ -17,6 +18,17 @@ struct StateUsage {
   std::uint64_t pod = 0;
   std::uint64_t name_space = 0;  // includes `pod`
   std::uint64_t node = 0;        // includes `name_space`
+};
+
+// Enters what has been written in the namespaces' accounts. Only check_state_space() refuses.
+class StateAccount {
+ public:
+  Shares::Lease charge(std::string_view ns, std::uint64_t bytes) {
+    return bytes == 0 ? Shares::Lease() : shares_.acquire(ns, static_cast<std::size_t>(bytes));
+  }
+
+ private:
+  Shares shares_{SIZE_MAX / 2, Shares::WhenLargest::refuse, "run_bytes"};
 };
 
 // Whether a pod may write `bytes` more in `directory`. Beyond kSmallStateBytes, it must leave free

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -9,7 +10,6 @@ namespace skiff::ingress {
 namespace {
 
 constexpr std::string_view kOwnPortReason = "Port";  // followed by the number
-constexpr std::size_t kMaxOwnPortsPerNamespace = 128;
 
 // It names all that the listener claims, so a changed listener differs from its record.
 Condition shared_port_record(const PlannedListener& l) {
@@ -111,7 +111,7 @@ bool PortAssigner::take_own_port(PlannedGateway& gateway, std::uint16_t port, st
 // The search starts at a different port for each Gateway, so that a released port is seldom reused
 // while clients still connect to it.
 void PortAssigner::allocate_own_port(PlannedGateway& gateway, std::uint16_t port) {
-  if (own_by_namespace_[gateway.object.ns()] >= kMaxOwnPortsPerNamespace) return;
+  if (!leaves_room(kOwnPortCount, own_.size(), own_by_namespace_[gateway.object.ns()], 1)) return;
   const std::size_t start = fnv1a_64(gateway.object.uid()) % kOwnPortCount;
   for (std::size_t i = 0; i < kOwnPortCount && own_.size() < kOwnPortCount; ++i) {
     const auto own = static_cast<std::uint16_t>(kFirstOwnPort + (start + i) % kOwnPortCount);
@@ -160,7 +160,7 @@ void PortAssigner::assign(PlannedGateway& gateway) {
     }
     l.result.proxy_port = result.on_nodes ? l.port() : l.own_port;
     if (l.result.proxy_port == 0 && allocates_) {
-      close_listener(l, "The namespace or the cluster has too many Gateways with a Service");
+      close_listener(l, "Too few ports are left for Gateways with a Service in this namespace");
     }
   }
 }

@@ -31,6 +31,10 @@ std::string_view scheme_of(corev1::Service service, api::discoveryv1::EndpointPo
 
 }  // namespace
 
+Duration planning_period(std::size_t parts) {
+  return std::min<Duration>(1s, 500us * static_cast<std::int64_t>(parts));
+}
+
 std::string authority_of(const std::string& address, std::string_view port) {
   return bracket_host(address) + ":" + std::string(port);
 }

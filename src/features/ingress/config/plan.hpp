@@ -26,6 +26,10 @@ struct PoolSource {
   static PoolSource parse(const std::string& name);
 };
 
+// Routes depend on each other, so each change plans all of them again. Returns for how long changes
+// are collected if the plan has this many parts: about ten times its CPU time, but at most 1 s.
+Duration planning_period(std::size_t parts);
+
 // "10.42.0.7:80", "[fd00::7]:80".
 std::string authority_of(const std::string& address, std::string_view port);
 

@@ -101,8 +101,8 @@ Task<void> ConfigTracker::start(TaskGroup* group) {
 }
 
 bool ConfigTracker::is_complete() const {
-  return !routes_stale_ && gateways_.synced() && secrets_.synced() && config_maps_.synced() &&
-         pools_.has_resolved_names();
+  return !routes_stale_ && !credentials_stale_ && gateways_.synced() && secrets_.synced() &&
+         config_maps_.synced() && pools_.has_resolved_names();
 }
 
 Task<void> ConfigTracker::wait_until_complete(TaskGroup* group, std::function<bool()> needed) {
@@ -133,8 +133,16 @@ std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const 
   return out;
 }
 
+TimePoint ConfigTracker::next_refresh() const {
+  if (pools_.changed()) return TimePoint::min();
+  return std::min(routes_stale_ ? routes_not_before_ : TimePoint::max(),
+                  credentials_stale_ ? credentials_not_before_ : TimePoint::max());
+}
+
 Task<void> ConfigTracker::refresh(TaskGroup* group) {
-  if (std::exchange(routes_stale_, false)) {
+  const bool plans = routes_stale_ && env_.clock->now() >= routes_not_before_;
+  if (plans) {
+    routes_stale_ = false;
     std::vector<Ptr<networkingv1::Ingress>> ingresses = served_ingresses();
     GatewayPlan gateways = co_await gateways_.plan(web_ports_);
     std::vector<HostClaim> claims = std::exchange(gateways.claims, {});
@@ -147,11 +155,17 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     for (const auto& conflict : hosts.conflicts) report_conflict(*conflict.object, conflict.host);
     IngressPlan served = co_await plan_ingresses(std::move(ingresses), std::move(hosts.owners));
     refresh_routes(std::move(served), std::move(gateways), *group);
+    const std::size_t parts = ingresses_.size() + routes_.size() + certificates_.size();
+    routes_not_before_ = env_.clock->now() + planning_period(parts);
   }
-  if (std::exchange(credentials_stale_, false)) {
+  if (plans || (credentials_stale_ && env_.clock->now() >= credentials_not_before_)) {
+    credentials_stale_ = false;
     refresh_identities();
     refresh_policies();
     refresh_tls_settings();
+    // The Secrets of new routes arrive just after the plan, and do not wait for that.
+    const std::size_t parts = certificates_.size() + policies_.size() + tls_sources_.size();
+    if (!plans) credentials_not_before_ = env_.clock->now() + planning_period(parts);
   }
   pools_.refresh();
 }
@@ -222,7 +236,6 @@ void ConfigTracker::track_objects(TaskGroup& group) {
   secrets_.track(secrets, group);
   std::erase_if(checked_secrets_,
                 [&](const auto& entry) { return !secrets.contains(entry.first); });
-  credentials_stale_ = true;
 }
 
 // Settings that are incomplete are left out, so the proxy refuses the traffic that needs them.

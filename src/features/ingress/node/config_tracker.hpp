@@ -20,7 +20,7 @@ namespace skiff::ingress {
 
 class ConfigTracker {
  public:
-  // `on_change` is called when changed() may have become true.
+  // `on_change` is called when next_refresh() may have become earlier.
   ConfigTracker(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
                 std::string cluster_domain, std::function<void()> on_change);
 
@@ -31,8 +31,10 @@ class ConfigTracker {
   // for a proxy that serves them already. Gives up on those that the API server does not provide
   // although it answers, and once `needed` returns false. Calls refresh().
   Task<void> wait_until_complete(TaskGroup* group, std::function<bool()> needed);
-  bool changed() const noexcept { return routes_stale_ || credentials_stale_ || pools_.changed(); }
-  // Processes changes, and watches the required Secrets and ConfigMaps in `group`.
+  // When refresh() has something to do; TimePoint::max() if nothing has changed. Endpoints are due
+  // at once, routes and credentials one planning_period() after their last change was processed.
+  TimePoint next_refresh() const;
+  // Processes the changes that are due, and watches the required Secrets and ConfigMaps in `group`.
   Task<void> refresh(TaskGroup* group);
 
   const std::vector<Route>& routes() const noexcept { return routes_; }
@@ -79,6 +81,8 @@ class ConfigTracker {
 
   bool routes_stale_ = true;
   bool credentials_stale_ = true;  // everything that depends on Secrets or ConfigMaps
+  TimePoint routes_not_before_ = TimePoint::min();
+  TimePoint credentials_not_before_ = TimePoint::min();
 
   std::vector<Route> routes_;
   std::vector<GatewayListener> listeners_;

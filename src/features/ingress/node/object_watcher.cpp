@@ -23,7 +23,7 @@ ObjectWatcher::ObjectWatcher(Env env, client::Client& client, client::Ref resour
       client_(client),
       resource_(std::move(resource)),
       changed_(std::move(changed)),
-      watches_(kMaxWatchedObjects, Shares::WhenLargest::refuse),
+      watches_(kMaxWatchedObjects, Shares::WhenLargest::refuse, "watches"),
       unread_(env.executor) {}
 
 void ObjectWatcher::record(Tracked& tracked, api::ObjectPtr current) {

@@ -97,10 +97,23 @@ struct ProxyManager final : controllers::Controller {
         continue;
       }
       logged_error.clear();
-      while (!needs_restart && !reopen_log && !check_ports && !config.changed())
-        co_await wakeup.wait();
+      co_await wait_for_work();
       co_await env.clock->sleep_for(kDebounce);
     }
+  }
+
+  TimePoint next_sync() const {
+    return needs_restart || reopen_log || check_ports ? TimePoint::min() : config.next_refresh();
+  }
+
+  Task<void> wait_for_sync_before(TimePoint time) {
+    while (next_sync() >= time) co_await wakeup.wait();
+  }
+
+  Task<void> wait_for_work() {
+    co_await wait_for_sync_before(TimePoint::max());
+    for (TimePoint due = next_sync(); due > env.clock->now(); due = next_sync())
+      co_await race(wait_for_sync_before(due), env.clock->sleep_until(due));
   }
 
   void request_restart() {

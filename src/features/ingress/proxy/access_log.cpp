@@ -71,15 +71,16 @@ void AccessLog::write_to(int fd, BlockingPool& writer) {
 }
 
 void AccessLog::add(const AccessLogEntry& entry) {
+  static constexpr std::string_view kVersions[] = {"1.0", "1.1", "2.0"};
   if (!file_) return;
   const double seconds =
       std::chrono::duration<double>(env_.clock->now() - entry.started_at).count();
   lines_ += fmt::format(
       "{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n", or_dash(entry.peer),
       format_time(env_.clock->wall()), escape_for_log(entry.method), escape_for_log(entry.target),
-      entry.minor_version > 1 ? "2" : fmt::format("1.{}", entry.minor_version), entry.status,
-      entry.bytes, or_dash(escape_for_log(entry.referrer)), or_dash(escape_for_log(entry.agent)),
-      seconds, or_dash(escape_for_log(entry.host)), or_dash(entry.route), or_dash(entry.endpoint));
+      kVersions[static_cast<std::size_t>(entry.version)], entry.status, entry.bytes,
+      or_dash(escape_for_log(entry.referrer)), or_dash(escape_for_log(entry.agent)), seconds,
+      or_dash(escape_for_log(entry.host)), or_dash(entry.route), or_dash(entry.endpoint));
   if (lines_.size() >= kBatchBytes) {
     flush();
   } else {

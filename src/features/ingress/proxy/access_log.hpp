@@ -9,13 +9,14 @@
 #include <string>
 
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/http/message.hpp"
 
 namespace skiff::ingress {
 
 // The access log fields of a request, collected while it is served.
 struct AccessLogEntry {
   std::string peer, method, target, host, referrer, agent;
-  int minor_version = 1;
+  http::Version version = http::Version::http1_1;
   int status = 0;
   std::uint64_t bytes = 0;
   std::string route, endpoint;

@@ -162,7 +162,7 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   state.log_entry.host = request.headers.get("Host");
   state.log_entry.referrer = request.headers.get("Referer");
   state.log_entry.agent = request.headers.get("User-Agent");
-  state.log_entry.minor_version = request.minor_version;
+  state.log_entry.version = request.version;
   state.request = std::move(request);
   auto* body = dynamic_cast<http::BodyReader*>(&exchange);
   if (body != nullptr && body->body_follows()) state.body = body;

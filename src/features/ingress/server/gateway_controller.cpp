@@ -3,6 +3,7 @@
 #include "config/credentials.hpp"
 #include "config/gateway_informers.hpp"
 #include "config/gateway_plan.hpp"
+#include "config/plan.hpp"
 #include "server/extensions.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/gateway_services.hpp"
@@ -57,12 +58,15 @@ class GatewayController final : public controllers::LoopController {
                     .other_gateway_kinds = required_factory_,
                     .namespaces = *context.informers,
                     .services = *context.informers}) {
-    // These objects depend on each other and are few, so they share one queue key.
+    // These objects depend on each other, so they share one queue key.
     const NamespacedName key{"", kGatewayClass};
     enqueue(key);
     const auto changed = [this, key](const auto& before, const auto& now) {
       if (!now) unsupported_.forget(*before);
-      if (affects_gateways(before, now)) enqueue(key);
+      if (!affects_gateways(before, now)) return;
+      std::size_t count = 0;
+      informers_.for_each_gateway_kind([&](auto objects) { count += objects.size(); });
+      enqueue(key, planning_period(count));
     };
     informers_.for_each_gateway_kind([&](auto objects) { on_change(objects, changed); });
     const auto changed_if_used = [this, changed](const auto& before, const auto& now) {

@@ -21,7 +21,7 @@ struct ObjectCache::Watched {
 ObjectCache::ObjectCache(Env env, client::Client& client)
     : env_(env),
       client_(client),
-      shares_(kMaxObjectWatches, Shares::WhenLargest::refuse),
+      shares_(kMaxObjectWatches, Shares::WhenLargest::refuse, "watches"),
       tasks_(env.executor) {}
 
 ObjectCache::~ObjectCache() = default;

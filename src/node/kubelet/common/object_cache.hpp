@@ -27,6 +27,8 @@ class ObjectCache {
   // Declares that `user` (a pod's uid) uses this object; the first use starts the watch. A
   // reference without a name stands for all objects of a cluster-scoped resource.
   void use(const std::string& user, const client::Ref& ref);
+  // Whether an object of `user` has been left without a watch.
+  bool is_polled(const std::string& user) const { return polling_users_.contains(user); }
   // Ends all uses of `user`.
   void release(const std::string& user);
 

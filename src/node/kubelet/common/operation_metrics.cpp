@@ -26,8 +26,9 @@ void add_to_counter(const Env& env, const char* name, const char* help, Names la
 }
 
 const char* container_type(corev1::Pod pod, const std::string& name) {
-  if (is_ephemeral(pod, name)) return "ephemeral_container";
-  return is_init_container(pod, name) ? "init_container" : "container";
+  const corev1::Container container = find_container(pod, name);
+  if (is_ephemeral(pod, container)) return "ephemeral_container";
+  return is_init_container(pod, container) ? "init_container" : "container";
 }
 
 bool has_user_namespace(corev1::Pod pod) {

@@ -2,10 +2,12 @@
 #pragma once
 
 #include <array>
+#include <functional>
 #include <string>
 #include <string_view>
 
 #include "common/api_types.hpp"
+#include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/lib/base/seconds.hpp"
 
@@ -19,30 +21,38 @@ T find_named(api::ListView<T> list, std::string_view name) {
   return list.find_if([&](T item) { return item.name() == name; });
 }
 
-// The regular, init or ephemeral container with this name; check is_set().
+// The regular, init or ephemeral container with this name; check is_set(). For many lookups, use
+// ManagedPod::container() or api::ContainersByName.
 inline corev1::Container find_container(corev1::Pod pod, std::string_view name) {
-  for (const auto list : api::container_lists(pod.spec())) {
-    if (const auto container = find_named(list, name); container.is_set()) return container;
-  }
-  return api::absent<corev1::Container>();
+  return api::ContainersByName(pod.spec())[name];
 }
 
+// Whether `item` is a view of one of the list's items, and not only equal to one.
+inline bool is_item_of(api::View list, api::View item) {
+  const auto items = list.json().items();
+  return std::less_equal<>()(items.data(), &item.json()) &&
+         std::less<>()(&item.json(), items.data() + items.size());
+}
+
+// In these three, `container` is unset or a view into this very version of `pod`.
+
 // Includes sidecars.
-inline bool is_init_container(corev1::Pod pod, std::string_view name) {
-  return find_named(pod.spec().init_containers(), name).is_set();
+inline bool is_init_container(corev1::Pod pod, corev1::Container container) {
+  return is_item_of(pod.spec().init_containers(), container);
 }
 
 // An ephemeral container (KEP-277) runs at most once and does not affect the pod's state.
-inline bool is_ephemeral(corev1::Pod pod, std::string_view name) {
-  return find_named(pod.spec().ephemeral_containers(), name).is_set();
+inline bool is_ephemeral(corev1::Pod pod, corev1::Container container) {
+  return is_item_of(pod.spec().ephemeral_containers(), container);
 }
 
-// The fieldPath of Events about a container, such as "spec.initContainers{setup}"; "" if the pod
-// has no such container.
-inline std::string container_field(corev1::Pod pod, const std::string& name) {
-  if (is_init_container(pod, name)) return "spec.initContainers{" + name + "}";
-  if (is_ephemeral(pod, name)) return "spec.ephemeralContainers{" + name + "}";
-  return find_container(pod, name).is_set() ? "spec.containers{" + name + "}" : "";
+// The fieldPath of Events about a container, such as "spec.initContainers{setup}"; "" if it is
+// unset.
+inline std::string container_field(corev1::Pod pod, corev1::Container container) {
+  const auto& name = container.name();
+  if (is_init_container(pod, container)) return "spec.initContainers{" + name + "}";
+  if (is_ephemeral(pod, container)) return "spec.ephemeralContainers{" + name + "}";
+  return container.is_set() ? "spec.containers{" + name + "}" : "";
 }
 
 // The statuses of the init, regular and ephemeral containers, in this order.

@@ -56,19 +56,30 @@ constexpr std::pair<std::string_view, std::string_view> kServices[] = {
 // The claims of the pod's spec, and the one that its scheduler made for extended resources.
 std::vector<std::string> claim_names(corev1::Pod pod) {
   std::vector<std::string> out;
+  const api::ResourceClaimNames names(pod);
   for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
-    if (auto name = api::resource_claim_name(pod, entry)) out.push_back(std::move(*name));
+    if (auto name = names.of(entry)) out.push_back(std::move(*name));
   }
   const auto& extended = pod.status().extended_resource_claim_status().resource_claim_name();
   if (!extended.empty()) out.push_back(extended);
   return out;
 }
 
-// The ResourceClaim that a container's entry refers to, like resource_claim_name().
-std::optional<std::string> claim_name(corev1::Pod pod, corev1::ResourceClaim reference) {
-  const auto entry = find_named(pod.spec().resource_claims(), reference.name());
-  return entry.is_set() ? api::resource_claim_name(pod, entry) : std::nullopt;
-}
+// Resolves the entries in the resources.claims of a pod's containers.
+class ClaimReferences {
+ public:
+  explicit ClaimReferences(corev1::Pod pod) : entries_(pod.spec().resource_claims()), names_(pod) {}
+
+  // Like ResourceClaimNames::of().
+  std::optional<std::string> claim_name(corev1::ResourceClaim reference) const {
+    const auto entry = entries_[reference.name()];
+    return entry.is_set() ? names_.of(entry) : std::nullopt;
+  }
+
+ private:
+  api::ByName<corev1::PodResourceClaim> entries_;
+  api::ResourceClaimNames names_;
+};
 
 // "gpu" of "gpu/large": drivers name requests without the alternative that was chosen.
 std::string_view parent_request(std::string_view request) {
@@ -86,8 +97,9 @@ std::set<std::string> drivers_of(resourcev1::ResourceClaim claim) {
 std::multimap<std::string, std::string> claim_requests(corev1::Pod pod,
                                                        corev1::Container container) {
   std::multimap<std::string, std::string> out;
+  const ClaimReferences references(pod);
   for (const corev1::ResourceClaim reference : container.resources().claims()) {
-    if (const auto name = claim_name(pod, reference)) out.emplace(*name, reference.request());
+    if (const auto name = references.claim_name(reference)) out.emplace(*name, reference.request());
   }
   const auto extended = pod.status().extended_resource_claim_status();
   for (const auto mapping : extended.request_mappings()) {
@@ -260,15 +272,18 @@ void DraManager::write_checkpoint() const {
   write_checkpoint_entries(options_.root_dir + "/dra_manager_state", "claims", all);
 }
 
-std::optional<std::vector<DraManager::AssignedDevice>> DraManager::prepared_devices(
-    corev1::Pod pod, const std::string& claim, const std::string& request) const {
-  const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
-    const Claim& c = entry.second;
-    return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
-  });
-  if (known == claims_.end()) return std::nullopt;
+std::map<std::string, const DraManager::Claim*> DraManager::prepared_claims(corev1::Pod pod) const {
+  std::map<std::string, const Claim*> out;
+  for (const auto& [uid, claim] : claims_) {
+    if (claim.ns == pod.ns() && claim.pods.contains(pod.uid())) out.emplace(claim.name, &claim);
+  }
+  return out;
+}
+
+std::vector<DraManager::AssignedDevice> DraManager::devices_of(const Claim& claim,
+                                                               const std::string& request) {
   std::vector<AssignedDevice> out;
-  for (const auto& [driver, devices] : known->second.devices) {
+  for (const auto& [driver, devices] : claim.devices) {
     for (const Device& device : devices) {
       const bool matches = request.empty() || device.requests.empty() ||
                            std::ranges::any_of(device.requests, [&](const std::string& r) {
@@ -283,10 +298,11 @@ std::optional<std::vector<DraManager::AssignedDevice>> DraManager::prepared_devi
 std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assigned(
     corev1::Pod pod, corev1::Container container) const {
   std::map<std::string, std::vector<AssignedDevice>> out;
+  const auto prepared = prepared_claims(pod);
   for (const auto& [claim, request] : claim_requests(pod, container)) {
-    const auto devices = prepared_devices(pod, claim, request);
-    if (!devices) continue;
-    for (const AssignedDevice& device : *devices) out[claim].push_back(device);
+    if (!prepared.contains(claim)) continue;
+    for (const AssignedDevice& device : devices_of(*prepared.at(claim), request))
+      out[claim].push_back(device);
   }
   return out;
 }
@@ -295,12 +311,14 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
   DeviceEdits out;
   const auto requests = claim_requests(*pod, find_container(*pod, container));
   std::vector<std::string> names;  // unique CDI device names
+  std::set<std::string> seen;
+  const auto prepared = prepared_claims(*pod);
   for (const auto& [name, request] : requests) {
-    const auto devices = prepared_devices(*pod, name, request);
-    if (!devices) co_return unavailable("ResourceClaim " + name + " is not prepared");
-    for (const AssignedDevice& device : *devices) {
+    if (!prepared.contains(name))
+      co_return unavailable("ResourceClaim " + name + " is not prepared");
+    for (const AssignedDevice& device : devices_of(*prepared.at(name), request)) {
       for (const std::string& id : device.cdi) {
-        if (!contains(names, id)) names.push_back(id);
+        if (seen.insert(id).second) names.push_back(id);
       }
     }
   }
@@ -360,25 +378,33 @@ void DraManager::on_health_change(std::function<void(const std::string&)> callba
   });
 }
 
-Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
-  Value out = Value::array();
-  for (const corev1::ResourceClaim reference : container.resources().claims()) {
-    const auto& request = reference.request();
-    const auto claim = claim_name(pod, reference);
-    const auto devices = claim ? prepared_devices(pod, *claim, request) : std::nullopt;
-    if (!devices || devices->empty()) continue;
-    const auto status = api::edit<corev1::ResourceStatus>(out.push_back(Value()));
-    status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
-    std::set<std::string> seen;
-    for (const AssignedDevice& device : *devices) {
-      const std::string id = device.cdi.empty() ? device.driver + "/" + device.name : device.cdi[0];
-      if (!seen.insert(id).second) continue;
-      const DeviceHealth::Health health = health_.of(device.driver, device.name);
-      status.resources()
-          .add()
-          .set_resource_id(id)
-          .set_health(health.status)
-          .set_message(api::omit_empty(health.message));
+std::map<std::string, Value> DraManager::health(corev1::Pod pod) const {
+  std::map<std::string, Value> out;
+  if (pod.spec().resource_claims().empty()) return out;
+  const auto prepared = prepared_claims(pod);
+  const ClaimReferences references(pod);
+  for (const corev1::Container container : pod.spec().containers()) {
+    for (const corev1::ResourceClaim reference : container.resources().claims()) {
+      const auto& request = reference.request();
+      const auto claim = prepared.find(references.claim_name(reference).value_or(""));
+      if (claim == prepared.end()) continue;
+      const std::vector<AssignedDevice> devices = devices_of(*claim->second, request);
+      if (devices.empty()) continue;
+      const auto status =
+          api::edit<corev1::ResourceStatus>(out[container.name()].push_back(Value()));
+      status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
+      std::set<std::string> seen;
+      for (const AssignedDevice& device : devices) {
+        const std::string id =
+            device.cdi.empty() ? device.driver + "/" + device.name : device.cdi[0];
+        if (!seen.insert(id).second) continue;
+        const DeviceHealth::Health health = health_.of(device.driver, device.name);
+        status.resources()
+            .add()
+            .set_resource_id(id)
+            .set_health(health.status)
+            .set_message(api::omit_empty(health.message));
+      }
     }
   }
   return out;

@@ -49,8 +49,8 @@ class DraManager {
   bool has_prepared_claims(const std::string& uid) const;
   // The UIDs of all such pods.
   std::set<std::string> pods() const;
-  // Returns the container's allocatedResourcesStatus (device health).
-  Value health(corev1::Pod pod, corev1::Container container) const;
+  // Returns allocatedResourcesStatus (device health) by name, for the regular containers with one.
+  std::map<std::string, Value> health(corev1::Pod pod) const;
   // Called with the uid of a pod whose device health may have changed.
   void on_health_change(std::function<void(const std::string&)> callback);
   struct AssignedDevice {
@@ -96,11 +96,10 @@ class DraManager {
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
   };
 
-  // Returns the devices for one request of a claim ("" for all), or nullopt if
-  // it is not prepared.
-  std::optional<std::vector<AssignedDevice>> prepared_devices(corev1::Pod pod,
-                                                              const std::string& claim,
-                                                              const std::string& request) const;
+  // The pod's prepared claims, by name. The pointers are valid until the next co_await.
+  std::map<std::string, const Claim*> prepared_claims(corev1::Pod pod) const;
+  // Returns the devices for one request of a claim ("" for all).
+  static std::vector<AssignedDevice> devices_of(const Claim& claim, const std::string& request);
 
   Result<Endpoint> endpoint_of(const std::string& driver) const;
   Task<Result<Ptr<api::resourcev1::ResourceClaim>>> read_claim(PodPtr pod, std::string name) const;

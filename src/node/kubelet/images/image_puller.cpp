@@ -32,9 +32,8 @@ wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_
 
 }  // namespace
 
-ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, const std::string& container) {
-  const corev1::Container spec = find_container(pod, container);
-  return {spec.image(), spec.image_pull_policy(), container_field(pod, container)};
+ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, corev1::Container container) {
+  return {container.image(), container.image_pull_policy(), container_field(pod, container)};
 }
 
 // An imported or built-in image with a short name has no source registry. Pulling it from the
@@ -64,7 +63,7 @@ runtime::ImageAccess ImagePuller::access_to(const PullRequest& request,
   return trusted ? image.access : runtime::ImageAccess::only({});
 }
 
-Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
+Task<bool> ImagePuller::would_pull(PodPtr pod, corev1::Container container) {
   const auto request = request_for(*pod, container);
   if (!runtime::ImageReference::parse(request.image)) co_return false;
   const std::optional<runtime::Image> local = co_await usable_image(pod, request);
@@ -84,11 +83,11 @@ Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRe
   co_return std::move(*local);
 }
 
-Task<PullOutcome> ImagePuller::ensure(PodPtr pod, std::string container) {
+Task<PullOutcome> ImagePuller::ensure(PodPtr pod, corev1::Container container) {
   return ensure_image(pod, request_for(*pod, container));
 }
 
-Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
+Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, corev1::Container container,
                                              std::string volume) {
   const auto source = find_named(pod->spec().volumes(), volume).image();
   return ensure_image(pod,
@@ -112,6 +111,15 @@ Task<void> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
   }
 }
 
+Task<void> ImagePuller::add_image_id(std::set<std::string>* ids, std::string id) {
+  std::set<std::string> removed = *ids;  // the list may lack those that are added meanwhile
+  if (!ids->insert(std::move(id)).second || removed.empty()) co_return;
+  const Result<std::vector<runtime::Image>> present = co_await images_.list();
+  if (!present) co_return;  // the next call catches up
+  for (const runtime::Image& image : *present) removed.erase(image.id);
+  for (const std::string& gone : removed) ids->erase(gone);
+}
+
 // By digest, since the tag may have moved. The image ran before, so a failure does not stop the
 // pod.
 Task<runtime::Image> ImagePuller::repair_owners(PodPtr pod, PullRequest request,
@@ -122,7 +130,7 @@ Task<runtime::Image> ImagePuller::repair_owners(PodPtr pod, PullRequest request,
   const Result<runtime::Image> repaired =
       co_await images_.pull(name, keys ? std::move(*keys) : runtime::Keyring());
   if (repaired && repaired->id == image.id) image = *repaired;
-  if (image.wrong_owners) unrepaired_.insert(image.id);
+  if (image.wrong_owners) co_await add_image_id(&unrepaired_, image.id);
   if (!repaired) {
     events_.event(*pod, "Warning", "FailedToRepairImage",
                   fmt::format("The files of image \"{}\" may have wrong owners: {}", request.image,
@@ -245,8 +253,9 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   const std::pair key(pod->uid(), request.image);
   if (image) {
     failures_.erase(key);
-    if (access_to(request, *image).is_restricted())
-      (anonymous ? public_images_ : verified_[pod->uid()]).insert(image->id);
+    const bool restricted = access_to(request, *image).is_restricted();
+    if (restricted && !anonymous) verified_[pod->uid()].insert(image->id);
+    if (restricted && anonymous) co_await add_image_id(&public_images_, image->id);
     const std::string took = api::format_go_duration(env_.clock->now() - start);
     events_.event(*pod, "Normal", "Pulled",
                   fmt::format("Successfully pulled image \"{}\" in {} ({} including waiting). "

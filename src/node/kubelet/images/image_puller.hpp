@@ -41,11 +41,12 @@ class ImagePuller {
         providers_(env, client, options.credential_providers),
         host_images_(env, images, options.root_dir, options.node_name) {}
 
-  Task<PullOutcome> ensure(PodPtr pod, std::string container);
+  // In these, `container` is a view into `pod`.
+  Task<PullOutcome> ensure(PodPtr pod, corev1::Container container);
   // The image of an image volume that the container mounts (KEP-4639).
-  Task<PullOutcome> ensure_volume(PodPtr pod, std::string container, std::string volume);
+  Task<PullOutcome> ensure_volume(PodPtr pod, corev1::Container container, std::string volume);
   // Whether ensure() would have to fetch the image (or is waiting to).
-  Task<bool> would_pull(PodPtr pod, std::string container);
+  Task<bool> would_pull(PodPtr pod, corev1::Container container);
   Task<Result<runtime::Image>> find_local(std::string id) { return images_.resolve(std::move(id)); }
   bool has_layer_directories() const { return images_.store() != nullptr; }
   void forget(const std::string& pod_uid);
@@ -62,13 +63,15 @@ class ImagePuller {
     corev1::PullPolicy policy;  // a view into the pod
     std::string field_path;
   };
-  static PullRequest request_for(corev1::Pod pod, const std::string& container);
+  static PullRequest request_for(corev1::Pod pod, corev1::Container container);
   // Returns true if the image should be pulled although it exists locally.
   bool always_pulls(const PullRequest& request, const runtime::Image& local) const;
   // Who may use it under Options::image_verification.
   runtime::ImageAccess access_to(const PullRequest& request, const runtime::Image& image) const;
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
   Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
+  // Also erases the IDs of the images that the node no longer has.
+  Task<void> add_image_id(std::set<std::string>* ids, std::string id);
   Task<void> load_from_host(PodPtr pod, PullRequest request);
   Task<PullOutcome> repair_damage(PodPtr pod, PullRequest request);  // has no image
   // Returns the image, with its files' real owners if a pull can provide them.

@@ -520,6 +520,7 @@ Task<void> NodeReporter::run(std::function<void()> on_registered) {
     if (!renewed) log::debug("kubelet", "failed to renew node lease", {{"error", renewed.error()}});
     const auto node = co_await nodes_.get(key_);
     const bool lost = co_await needs_registration(node);
+    deleted_ = !lost && !node && node.error().code == Code::not_found && existed_at_ == 0;
     if (lost) {
       log::info("kubelet", "the Node is missing or was reverted; registering it again");
       co_await register_node();

@@ -36,6 +36,8 @@ class NodeReporter {
   // Registers the Node again if a restore has removed or reverted it, and then calls
   // `on_registered`. Runs until cancelled.
   Task<void> run(std::function<void()> on_registered);
+  // Whether run() has last found the Node missing, and will not register it again.
+  bool is_deleted() const noexcept { return deleted_; }
   // Records an Event about the Node.
   void event(std::string_view type, std::string_view reason, std::string message);
   // Names the two machines if another one has lately renewed this node's Lease too, or returns "".
@@ -99,6 +101,7 @@ class NodeReporter {
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   std::int64_t node_revision_ = 0;         // of the Node as last read
   std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted
+  bool deleted_ = false;
   struct ForeignRenewal {
     std::string machine, renew_time;
     TimePoint expires = TimePoint::min();

@@ -172,9 +172,10 @@ std::string pressure_eviction_message(const ThresholdBreach& breach, const Candi
   if (pod.spec().resources().requests().contains(breach.resource)) {
     add("Pod " + pod.name(), evicted.usage, request_in(pod.spec().resources()));
   }
+  const api::ContainersByName containers(pod.spec());
   for (const auto& [name, usage] : evicted.containers) {
-    if (is_ephemeral(pod, name)) continue;
-    const api::Quantity request = request_in(find_container(pod, name).resources());
+    if (is_ephemeral(pod, containers[name])) continue;
+    const api::Quantity request = request_in(containers[name].resources());
     if (std::cmp_greater(usage, request.value())) add("Container " + name, usage, request);
   }
   return out;

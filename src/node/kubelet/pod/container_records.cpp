@@ -29,14 +29,16 @@ auto progress_of(corev1::ContainerStatus status) {
 // Keeps the newer of the reported and the saved status of each container.
 void merge_saved(api::ListEditor<corev1::ContainerStatus> reported,
                  api::ListView<corev1::ContainerStatus> saved) {
+  const api::ByName by_name(saved);
+  std::set<std::string> known;
+  for (const auto status : reported.items()) {
+    known.insert(status.view().name());
+    const auto local = by_name[status.view().name()];
+    if (local.is_set() && progress_of(status.view()) <= progress_of(local))
+      status.json() = local.json();
+  }
   for (const auto local : saved) {
-    const auto known =
-        reported.find_if([&](corev1::ContainerStatus s) { return s.name() == local.name(); });
-    if (!known) {
-      reported.add(local);
-    } else if (progress_of(known->view()) <= progress_of(local)) {
-      known->json() = local.json();
-    }
+    if (known.insert(local.name()).second) reported.add(local);
   }
 }
 
@@ -51,12 +53,11 @@ Result<void> write_checkpoint(const std::string& directory, const std::string& j
 }
 
 // The termination message that the API already shows for this instance.
-std::string reported_message(corev1::Pod pod, const std::string& id) {
+std::string reported_message(corev1::Pod pod, const runtime::ContainerStatus& instance) {
   for (const auto list : container_status_lists(pod.status())) {
-    for (const auto status : list) {
-      for (const auto state : {status.state().terminated(), status.last_state().terminated()}) {
-        if (runtime_container_id(state.container_id()) == id) return state.message();
-      }
+    const auto status = find_named(list, instance.config.name);
+    for (const auto state : {status.state().terminated(), status.last_state().terminated()}) {
+      if (runtime_container_id(state.container_id()) == instance.id) return state.message();
     }
   }
   return "";
@@ -94,6 +95,13 @@ ContainerRecords::Statuses ContainerRecords::running() const {
   return out;
 }
 
+bool ContainerRecords::any_running() const {
+  return std::ranges::any_of(instances_, [this](const auto& entry) {
+    const auto status = status_of(entry.second.back().id);
+    return status && status->state == runtime::ContainerState::running;
+  });
+}
+
 std::vector<std::string> ContainerRecords::names() const {
   std::vector<std::string> out;
   for (const auto& [name, list] : instances_) out.push_back(name);
@@ -107,7 +115,9 @@ void ContainerRecords::observe(const std::string& sandbox_id, Observed& observed
     const Restart restart = list.back().restart;
     if (restart == Restart::replaced && status->state != runtime::ContainerState::running) continue;
     if (!sandbox_id.empty() && status->sandbox_id != sandbox_id) {
-      if (restart != Restart::by_policy || runs_in_new_sandbox(*pod_, name, *status)) continue;
+      if (restart != Restart::by_policy ||
+          runs_in_new_sandbox(*pod_, pod_.container(name), *status))
+        continue;
       observed.from_old_sandbox.insert(name);
     }
     if (restart != Restart::by_policy) observed.must_restart.insert(name);
@@ -175,7 +185,7 @@ Task<void> ContainerRecords::read_termination_messages() {
     const auto status = status_of(id);
     if (!status || status->state != runtime::ContainerState::exited) continue;
     const std::string& name = status->config.name;
-    const corev1::Container container = find_container(*pod_, name);
+    const corev1::Container container = pod_.container(name);
     const bool from_log =
         status->exit_code != 0 && container.termination_message_policy() ==
                                       corev1::TerminationMessagePolicy::kFallbackToLogsOnError;
@@ -188,7 +198,7 @@ Task<void> ContainerRecords::read_termination_messages() {
       count_terminated_container(ctx_.env, *pod_, *status);
     std::string text = co_await ctx_.env.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.
-    if (text.empty()) text = reported_message(*pod_, status->id);
+    if (text.empty()) text = reported_message(*pod_, *status);
     termination_messages_[status->id] = std::move(text);
   }
 }
@@ -210,7 +220,7 @@ Task<Value> ContainerRecords::restore() {
   for (const auto list : container_status_lists(pod->status())) {
     for (const auto reported : list) {
       const auto& name = reported.name();
-      if (!find_container(*pod, name).is_set()) continue;
+      if (!pod_.container(name).is_set()) continue;
       for (runtime::ContainerStatus& lost : reported_instances(reported, ctx_.env.clock->wall())) {
         const std::vector<Instance>& known = instances_[name];
         const int attempt = static_cast<int>(lost.config.attempt);
@@ -240,13 +250,13 @@ Task<void> ContainerRecords::save() {
   for (const auto& [name, status] : all_newest()) {
     const bool exited = status.state == runtime::ContainerState::exited;
     states += status.id + (exited ? "-" : "+");
-    durable = durable || (exited && !runs_in_new_sandbox(*pod_, name, status));
+    durable = durable || (exited && !runs_in_new_sandbox(*pod_, pod_.container(name), status));
     const Restart restart = instances_.at(name).back().restart;
     if (restart == Restart::by_policy) continue;
     const char* text = restart == Restart::replaced ? "replaced" : "unhealthy";
     restarts.set(status.id, text);
     states += text;
-    durable = durable || after_exit(*pod_, find_container(*pod_, name), 0) == AfterExit::no_restart;
+    durable = durable || after_exit(*pod_, pod_.container(name), 0) == AfterExit::no_restart;
   }
   if (states == saved_states_) co_return;
   const StatusPatch current = pod_status_();

@@ -50,6 +50,7 @@ class ContainerRecords {
   }
   Statuses all_newest() const;
   Statuses running() const;
+  bool any_running() const;
   std::vector<std::string> names() const;
   // Sets the containers of `observed`, except for their health. It omits those that must start
   // over: replaced ones, and those that run again in the current sandbox, `sandbox_id`.

@@ -55,7 +55,7 @@ void ContainerStarter::reset(const std::string& name) {
   // Upstream's rate is bounded by its polling of the runtime.
   const Duration pause = last->config.attempt == 0 ? 0s : 1s;
   crash_loops_[name] = {0, last->id, ctx_.env.clock->now() + pause,
-                        back_off_key(find_container(*pod_, name))};
+                        back_off_key(pod_.container(name))};
   waiting_[name] = {"RestartingAllContainers",
                     "The container is removed because RestartAllContainers in place"};
 }
@@ -77,14 +77,15 @@ Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
 }
 
 Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
-  if (!find_container(*pod_, name).is_set()) co_return TimePoint::max();
-  if (const auto later = update_back_off(find_container(*pod_, name))) co_return later;
+  if (!pod_.container(name).is_set()) co_return TimePoint::max();
+  if (const auto later = update_back_off(pod_.container(name))) co_return later;
   if (const auto next = next_creation_.find(name);
       next != next_creation_.end() && next->second > ctx_.env.clock->now()) {
     co_return next->second;
   }
-  if (co_await ctx_.puller.would_pull(pod_.ptr(), name)) pod_.publish_status();
-  auto pulled = co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
+  if (co_await ctx_.puller.would_pull(pod_.ptr(), pod_.container(name))) pod_.publish_status();
+  auto pulled =
+      co_await race_for(ctx_.puller.ensure(pod_.ptr(), pod_.container(name)), pod_.wait_ending());
   if (!pulled) co_return TimePoint();
   if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
     pulled->image = co_await last_image(name);
@@ -154,7 +155,7 @@ Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string nam
   const auto last = containers_.newest(name);
   const std::string& registry = ctx_.options.default_registry;
   if (!last || qualified_image(last->config.image, registry) !=
-                   qualified_image(find_container(*pod_, name).image(), registry))
+                   qualified_image(pod_.container(name).image(), registry))
     co_return std::nullopt;
   const std::string id = last->config.image_id;
   Result<runtime::Image> image = co_await ctx_.puller.find_local(id);
@@ -167,19 +168,18 @@ Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string nam
 // Pulls and mounts the images that the container uses as volumes. Returns the first failure.
 Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string name) {
   const PodPtr pod = pod_.ptr();
-  std::set<std::string_view> pending;
-  for (const auto volume : pod->spec().volumes()) {
-    if (volume.has_image()) pending.insert(volume.name());
-  }
-  for (const auto mount : find_container(*pod, name).volume_mounts()) {
+  const corev1::Container container = pod_.container(name);
+  const api::ByName volumes(pod->spec().volumes());
+  std::set<std::string_view> seen;
+  for (const auto mount : container.volume_mounts()) {
     const auto& volume = mount.name();
-    if (pending.erase(volume) == 0) continue;
+    if (!volumes[volume].has_image() || !seen.insert(volume).second) continue;
     if (!ctx_.puller.has_layer_directories()) {
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
                           TimePoint::max()};
     }
     const auto outcome =
-        co_await race_for(ctx_.puller.ensure_volume(pod, name, volume), pod_.wait_ending());
+        co_await race_for(ctx_.puller.ensure_volume(pod, container, volume), pod_.wait_ending());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
@@ -203,36 +203,36 @@ Error ContainerStarter::report_failure(const std::string& name, const char* reas
 }
 
 Task<Result<std::vector<runtime::Mount>>> ContainerStarter::write_files(PodPtr pod,
-                                                                        std::string name,
+                                                                        corev1::Container container,
                                                                         int attempt) {
   std::vector<std::string> ips{sandbox_.ip(), sandbox_.second_ip()};
   std::erase(ips, "");
-  auto write = [directory = ctx_.volumes.pod_directory(pod->uid()), pod, name, attempt, ips,
+  auto write = [directory = ctx_.volumes.pod_directory(pod->uid()), pod, container, attempt, ips,
                 domain = ctx_.options.cluster_domain] {
-    return write_container_files(directory, *pod, find_container(*pod, name), attempt, ips, domain);
+    return write_container_files(directory, *pod, container, attempt, ips, domain);
   };
   co_return co_await ctx_.env.blocking->run(std::move(write));
 }
 
 Task<Result<ContainerStarter::Expanded>> ContainerStarter::expand_within(
-    PodPtr pod, std::string name, const runtime::Image* image, std::size_t max_bytes) {
+    PodPtr pod, corev1::Container container, const runtime::Image* image, std::size_t max_bytes) {
   EnvironmentSources sources = ctx_.sources(sandbox_.ip(), sandbox_.second_ip());
   sources.services = ctx_.services.in_namespace(pod->ns());
   if (auto api = ctx_.services.get("default", "kubernetes")) sources.services.push_back(api);
   sources.max_bytes = max_bytes;
   Expanded out;
   SKIFF_CO_TRY(out.environment,
-               co_await make_environment(pod, name, std::move(sources), &ctx_.objects));
-  SKIFF_CO_TRY(out.config, container_config(*pod, find_container(*pod, name), *image,
-                                            out.environment, ctx_.options));
+               co_await make_environment(pod, container.name(), std::move(sources), &ctx_.objects));
+  SKIFF_CO_TRY(out.config,
+               container_config(*pod, container, *image, out.environment, ctx_.options));
   co_return out;
 }
 
 // The size is known only afterwards, so a large one first waits for the most that it can need.
 Task<Result<ContainerStarter::Expanded>> ContainerStarter::expand_in_turn(
-    PodPtr pod, std::string name, const runtime::Image* image) {
+    PodPtr pod, corev1::Container container, const runtime::Image* image) {
   {
-    Result<Expanded> small = co_await expand_within(pod, name, image, kSmallExpansion);
+    Result<Expanded> small = co_await expand_within(pod, container, image, kSmallExpansion);
     if (small ? expanded_bytes(small->config) <= kSmallExpansion
               : small.error().reason != kExpansionTooLarge)
       co_return small;
@@ -243,18 +243,19 @@ Task<Result<ContainerStarter::Expanded>> ContainerStarter::expand_in_turn(
   ctx_.start_memory->set_capacity(capacity);
   std::optional<Shares::Lease> memory = co_await race_for(
       ctx_.start_memory->acquire_in_turn(pod->ns(), max_bytes * kCopiesWhileStarting),
-      report_blocked(name, "it waits for others with large environments to start"));
+      report_blocked(container.name(), "it waits for others with large environments to start"));
   if (!memory) co_return stopped_before_start();
   co_await yield();  // other pods go first
-  SKIFF_CO_TRY(Expanded large, co_await expand_within(pod, name, image, max_bytes));
+  SKIFF_CO_TRY(Expanded large, co_await expand_within(pod, container, image, max_bytes));
   memory->shrink(std::max(kSmallExpansion, expanded_bytes(large.config)) * kCopiesWhileStarting);
   large.memory = std::move(*memory);
   co_return large;
 }
 
 Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(
-    PodPtr pod, std::string name, Environment environment, runtime::ContainerConfig config) {
-  const corev1::Container container = find_container(*pod, name);
+    PodPtr pod, corev1::Container container, Environment environment,
+    runtime::ContainerConfig config) {
+  const std::string name = container.name();
   auto mounts = ctx_.volumes.mounts(*pod, container, environment);
   // The volume refresh reports why a volume is not set up.
   if (!mounts && mounts.error().code == Code::unavailable) {
@@ -263,7 +264,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(
   }
   if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
   const int attempt = containers_.next_attempt(name);
-  const auto files = co_await write_files(pod, name, attempt);
+  const auto files = co_await write_files(pod, container, attempt);
   if (!files) co_return report_failure(name, kConfigError, files.error());
   config.mounts = std::move(*mounts);
   config.mounts.insert(config.mounts.end(), files->begin(), files->end());
@@ -284,7 +285,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(
     const auto volume = image_volumes_.find(mount.name());
     if (volume != image_volumes_.end()) config.volume_images.push_back(volume->second);
   }
-  const auto ephemeral = find_named(pod->spec().ephemeral_containers(), name);
+  const corev1::EphemeralContainer ephemeral(container.json());  // no other has a target
   if (const auto target = containers_.newest(ephemeral.target_container_name())) {
     config.target_container_id = target->id;
   } else if (const auto& absent = ephemeral.target_container_name(); !absent.empty()) {
@@ -331,12 +332,12 @@ Task<Result<void>> ContainerStarter::confirm_images(std::string id) {
 
 Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime::Image image) {
   const PodPtr pod = pod_.ptr();
-  const corev1::Container container = find_container(*pod, name);
-  Result<Expanded> expanded = co_await expand_in_turn(pod, name, &image);
+  const corev1::Container container = pod_.container(name);
+  Result<Expanded> expanded = co_await expand_in_turn(pod, container, &image);
   if (!expanded && pod_.ending()) co_return expanded.error();
   if (!expanded) co_return report_failure(name, kConfigError, expanded.error());
   SKIFF_CO_TRY(runtime::ContainerConfig config,
-               co_await make_config(pod, name, std::move(expanded->environment),
+               co_await make_config(pod, container, std::move(expanded->environment),
                                     std::move(expanded->config)));
   const int attempt = static_cast<int>(config.attempt);
   VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());

@@ -51,13 +51,16 @@ class ContainerStarter {
     Environment environment;
     runtime::ContainerConfig config;
   };
-  Task<Result<Expanded>> expand_within(PodPtr pod, std::string name, const runtime::Image* image,
-                                       std::size_t max_bytes);
-  Task<Result<Expanded>> expand_in_turn(PodPtr pod, std::string name, const runtime::Image* image);
-  Task<Result<runtime::ContainerConfig>> make_config(PodPtr pod, std::string name,
+  // In these, `container` is a view into `pod`.
+  Task<Result<Expanded>> expand_within(PodPtr pod, corev1::Container container,
+                                       const runtime::Image* image, std::size_t max_bytes);
+  Task<Result<Expanded>> expand_in_turn(PodPtr pod, corev1::Container container,
+                                        const runtime::Image* image);
+  Task<Result<runtime::ContainerConfig>> make_config(PodPtr pod, corev1::Container container,
                                                      Environment environment,
                                                      runtime::ContainerConfig config);
-  Task<Result<std::vector<runtime::Mount>>> write_files(PodPtr pod, std::string name, int attempt);
+  Task<Result<std::vector<runtime::Mount>>> write_files(PodPtr pod, corev1::Container container,
+                                                        int attempt);
   Task<Result<void>> create_and_start(std::string name, runtime::Image image);
   // Awaits the runtime's call to create or start a container. If it takes long, says so in an Event
   // and gives up once the pod is stopping.

@@ -68,7 +68,7 @@ Task<void> ContainerStopper::wait_for_hook(std::shared_ptr<Hook> state) {
 Task<void> ContainerStopper::run_pre_stop(Target target, Duration timeout,
                                           std::shared_ptr<Hook> state) {
   const PodPtr pod = pod_.ptr();
-  const corev1::Container container = find_container(*pod, target.name);
+  const corev1::Container container = pod_.container(target.name);
   const Result<void> done = co_await run_hook(&pod_, container, container.lifecycle().pre_stop(),
                                               target.id, sandbox_.probe_address(), timeout);
   if (!done) {
@@ -84,8 +84,7 @@ Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
   const std::string& name = target.name;
   const std::string& id = target.id;
   Clock& clock = *ctx_.env.clock;
-  const bool with_hook =
-      turns && grace > 0s && find_container(*pod_, name).lifecycle().has_pre_stop();
+  const bool with_hook = turns && grace > 0s && pod_.container(name).lifecycle().has_pre_stop();
   const auto hook = std::make_shared<Hook>(with_hook ? Hook::due : Hook::done);
   for (Backoff delays(1s, 10s);;) {
     const TimePoint start = clock.now();
@@ -117,11 +116,11 @@ Task<void> ContainerStopper::kill(std::vector<Kill> kills) {
   for (const Kill& k : kills) {
     using Restart = ContainerRecords::Restart;
     if (pod_.ending()) break;
-    const corev1::Container container = find_container(*pod_, k.name);
+    const corev1::Container container = pod_.container(k.name);
     const bool restarts = k.replaces() || restarts_after_failed_probe(*pod_, container);
     const Duration grace = probe_grace_period(container, k.reason).value_or(pod_.grace_period());
     const bool resized = k.reason == Kill::Reason::resized;
-    const bool init = !resized && is_init_container(*pod_, k.name);
+    const bool init = !resized && is_init_container(*pod_, container);
     pod_.event(
         "Normal", "Killing",
         fmt::format("{} {} {}{}", init ? "Init container" : "Container", k.name, describe(k.reason),

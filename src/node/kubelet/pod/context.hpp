@@ -47,7 +47,8 @@ struct Context {
   std::function<PodWorkers()> workers = [] { return PodWorkers(); };
   bool rejects_for_shutdown = false;
   // The memory for containers with large environments while they are being started, by namespace.
-  std::unique_ptr<Shares> start_memory = std::make_unique<Shares>(0, Shares::WhenLargest::refuse);
+  std::unique_ptr<Shares> start_memory =
+      std::make_unique<Shares>(0, Shares::WhenLargest::refuse, "container_start_bytes");
 
   // Without the Services, which volumes do not need.
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {

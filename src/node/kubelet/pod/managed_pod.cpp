@@ -42,7 +42,7 @@ Task<void> ManagedPod::retry(std::function<Task<void>()> step) const {
 void ManagedPod::event(std::string_view type, std::string_view reason, std::string message,
                        const std::string& container) const {
   ctx_.events.event(*pod_.object(), type, reason, std::move(message),
-                    container.empty() ? "" : container_field(*pod_, container));
+                    container.empty() ? "" : container_field(*pod_, containers_[container]));
 }
 
 void ManagedPod::log_warning(std::string_view message, const Error& error) const {

@@ -64,6 +64,7 @@ class ManagedPod {
   ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status)
       : ctx_(context),
         pod_(std::move(pod)),
+        containers_(pod_->spec()),
         publish_status_(std::move(publish_status)),
         changed_(context.env.executor),
         sync_trigger_(context.env),
@@ -75,7 +76,12 @@ class ManagedPod {
   const PodPtr& ptr() const noexcept { return pod_; }
   corev1::Pod operator*() const { return *pod_; }
   api::Arrow<corev1::Pod> operator->() const { return {*pod_}; }
-  void replace(PodPtr pod) { pod_ = std::move(pod); }
+  // The regular, init or ephemeral container with this name, as a view into ptr(); check is_set().
+  corev1::Container container(std::string_view name) const { return containers_[name]; }
+  void replace(PodPtr pod) {
+    pod_ = std::move(pod);
+    containers_ = api::ContainersByName(pod_->spec());
+  }
 
   const Context& context() const noexcept { return ctx_; }
   PodLifecycle& lifecycle() noexcept { return lifecycle_; }
@@ -109,7 +115,8 @@ class ManagedPod {
   // Repeats `step`, with back-off, while it throws.
   Task<void> retry(std::function<Task<void>()> step) const;
 
-  // For steps that take long, since a sync reports the status only at its end.
+  // For steps that take long, since a sync reports the status only at its end. A pod with many
+  // containers reports it a little later.
   void publish_status() const { publish_status_(); }
   // Records an Event about the pod, or about one of its containers.
   void event(std::string_view type, std::string_view reason, std::string message,
@@ -119,6 +126,7 @@ class ManagedPod {
  private:
   const Context& ctx_;
   PodPtr pod_;
+  api::ContainersByName containers_;
   std::function<void()> publish_status_;
   PodLifecycle lifecycle_;
   bool removed_ = false;

@@ -65,7 +65,7 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
   for (const auto list : {pod.spec().init_containers(), pod.spec().containers()}) {
     for (const auto c : list) {
       const ContainerStatus* s = observed.container(c.name());
-      const bool sidecar = is_sidecar(c) && is_init_container(pod, c.name());
+      const bool sidecar = is_sidecar(c) && is_init_container(pod, c);
       if (s == nullptr || s->state == ContainerState::created || sidecar) continue;
       if (restarts_after_sandbox_loss(pod, c, *s) || observed.must_restart.contains(c.name()))
         return true;
@@ -137,8 +137,7 @@ AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code
   const std::string policy = restart_policy_of(pod, container);
   if (policy == "Never") return AfterExit::no_restart;
   // An init container that succeeded is done under any policy of the pod.
-  const bool runs_to_completion =
-      !is_sidecar(container) && is_init_container(pod, container.name());
+  const bool runs_to_completion = !is_sidecar(container) && is_init_container(pod, container);
   if (policy != "OnFailure" && !runs_to_completion) return AfterExit::restart;
   return exit_code != 0 ? AfterExit::restart : AfterExit::no_restart;
 }
@@ -153,9 +152,9 @@ bool restarts_after_failed_probe(corev1::Pod pod, corev1::Container container) {
   return restart_policy_of(pod, container) != "Never";
 }
 
-bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name, const ContainerStatus& status) {
-  const auto container = find_named(pod.spec().containers(), name);
-  if (!container.is_set()) return !is_ephemeral(pod, name);
+bool runs_in_new_sandbox(corev1::Pod pod, corev1::Container container,
+                         const ContainerStatus& status) {
+  if (!is_item_of(pod.spec().containers(), container)) return !is_ephemeral(pod, container);
   return restarts_after_sandbox_loss(pod, container, status);
 }
 
@@ -189,7 +188,7 @@ bool init_complete(corev1::Container container, const Observed& observed) {
 
 bool is_starting_sidecar(corev1::Pod pod, corev1::Container container, const Observed& observed) {
   return container.has_startup_probe() && !observed.health_of(container.name()).started &&
-         is_init_container(pod, container.name());
+         is_init_container(pod, container);
 }
 
 bool initialized(corev1::Pod pod, const Observed& observed) {

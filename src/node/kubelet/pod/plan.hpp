@@ -1,4 +1,5 @@
-// Computes a pod's next actions from its spec and runtime state. Pure functions.
+// Computes a pod's next actions from its spec and runtime state. Pure functions. Where one takes
+// a pod and a container, that is a view into the pod.
 #pragma once
 
 #include <map>
@@ -66,7 +67,7 @@ bool should_restart(corev1::Pod pod, corev1::Container container, const Observed
 bool restarts_after_failed_probe(corev1::Pod pod, corev1::Container container);
 // Whether a container runs again when its sandbox is replaced: init containers always, ephemeral
 // containers never, the others according to their restart policy.
-bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name,
+bool runs_in_new_sandbox(corev1::Pod pod, corev1::Container container,
                          const runtime::ContainerStatus& status);
 // A container has ended in a way that makes the whole pod start over (KEP-5532).
 bool should_restart_all(corev1::Pod pod, const Observed& observed);

@@ -15,8 +15,14 @@ Task<Result<void>> PodVolumes::set_up() {
     co_return invalid(fmt::format("the pod's projected volumes have {} sources; the limit is {}",
                                   sources, kMaxSources));
   }
-  co_return co_await ctx_.volumes.set_up(pod_.ptr(),
-                                         ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  const Result<void> done =
+      co_await ctx_.volumes.set_up(pod_.ptr(), ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  if (ctx_.objects.is_polled(pod_->uid()) && !std::exchange(reported_polling_, true)) {
+    pod_.event("Warning", "TooManyWatches",
+               "The node is short of watches, and this namespace is among those with the most. "
+               "Changes take up to a minute to reach the pod's volumes.");
+  }
+  co_return done;
 }
 
 Task<void> PodVolumes::wait_abandoned() {

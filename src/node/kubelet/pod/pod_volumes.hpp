@@ -39,6 +39,7 @@ class PodVolumes {
   const Context& ctx_;
   const PodSandbox& sandbox_;
   Refresh refresh_ = Refresh::stopped;
+  bool reported_polling_ = false;
   Signal refresh_changed_;
 };
 

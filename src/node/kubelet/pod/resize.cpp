@@ -194,10 +194,11 @@ void PodResize::resume(std::int64_t generation) {
   status_.in_progress = generation;
   const auto status = desired_->status();
   if (status.has_resources()) actuated_.pod.emplace(status.resources());
+  const api::ContainersByName containers(desired_->spec());
   for (const auto list : container_status_lists(status)) {
     for (const auto c : list) {
       if (!c.has_resources()) continue;
-      const auto spec = find_container(*desired_, c.name()).resources();
+      const auto spec = containers[c.name()].resources();
       actuated_.containers.emplace(c.name(), only_in_spec(c.resources(), spec));
     }
   }
@@ -258,10 +259,10 @@ void PodResize::set_actuated(corev1::Container container) {
 Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names) {
   const std::string sandbox = sandbox_.id();
   for (const std::string& name : names) {
-    const corev1::Container container = find_container(*pod_, name);
+    const corev1::Container container = pod_.container(name);
     const auto instance = containers_.newest(name);
     if (!container.is_set() || !instance) continue;
-    const runtime::Resources desired = container_resources(*pod_, container);
+    const runtime::Resources desired = container_limits(*pod_, container);
     if (!lowers_memory_limit(instance->config.resources, desired)) continue;
     SKIFF_CO_TRY(const auto usages, co_await ctx_.runtime.container_stats(sandbox));
     const auto entry =
@@ -286,7 +287,7 @@ Task<Result<void>> PodResize::update_cgroups(runtime::Resources pod_limits,
   SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, interim));
   for (const std::string& name : names) {
     const PodPtr pod = pod_.ptr();
-    const corev1::Container container = find_container(*pod, name);
+    const corev1::Container container = pod_.container(name);
     const auto instance = containers_.newest(name);
     if (!container.is_set() || !instance) continue;
     const std::string id = instance->id;
@@ -305,7 +306,7 @@ Task<Result<bool>> PodResize::apply(Observed observed) {
     for (const auto c : list) {
       const auto instance = containers_.newest(c.name());
       if (!instance || instance->state != runtime::ContainerState::running) continue;
-      const runtime::Resources desired = container_resources(*pod_, c);
+      const runtime::Resources desired = container_limits(*pod_, c);
       if (is_starting_sidecar(*pod_, c, observed)) {
         const auto known = actuated_.containers.find(c.name());
         complete = complete && same_cgroup_limits(instance->config.resources, desired) &&

@@ -69,8 +69,8 @@ void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
     const bool pending =
         waiting != in.waiting.end() || in.observed.must_restart.contains(container.name());
     const bool final = pod.deleting() || (in.ended && !in.failure) ||
-                       (s->exit_code == 0 && is_init_container(pod, container.name()));
-    const bool awaits_restart = !final && pending && !is_ephemeral(pod, container.name()) &&
+                       (s->exit_code == 0 && is_init_container(pod, container));
+    const bool awaits_restart = !final && pending && !is_ephemeral(pod, container) &&
                                 should_restart(pod, container, in.observed);
     if (!awaits_restart) return set_terminated(state, pod, *s, in);
   }
@@ -137,13 +137,13 @@ void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s
 }
 
 void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod pod,
-                          corev1::Container container, const StatusInput& in) {
+                          corev1::Container container, const StatusInput& in, bool init_done) {
   const auto& name = container.name();
-  const bool runs_once = is_init_container(pod, name) && !is_sidecar(container);
+  const bool runs_once = is_init_container(pod, container) && !is_sidecar(container);
   const ContainerStatus* s = in.observed.container(name);
   const ContainerStatus* previous = in.previous.contains(name) ? &in.previous.at(name) : nullptr;
   // It has completed, and someone has removed it from the runtime.
-  if (runs_once && s == nullptr && initialized(pod, in.observed)) std::swap(s, previous);
+  if (runs_once && s == nullptr && init_done) std::swap(s, previous);
   const Health health = in.observed.health_of(name);
   const bool exited = s != nullptr && s->state == ContainerState::exited;
 
@@ -157,7 +157,7 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
     set_terminated(last_state, pod, *previous, in);
   }
   const bool ready = runs_once ? exited && s->exit_code == 0 : health.ready;
-  const bool ephemeral = is_ephemeral(pod, name);  // never probed
+  const bool ephemeral = is_ephemeral(pod, container);  // never probed
   const auto restarts = in.restarts.find(name);
   out.set_ready(!ephemeral && ready)
       .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
@@ -457,12 +457,13 @@ StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
       return patch;
     }
   }
+  const bool init_done = initialized(pod, in.observed);
   for (const auto c : spec.init_containers())
-    set_container_status(status.init_container_statuses().add(), pod, c, in);
+    set_container_status(status.init_container_statuses().add(), pod, c, in, init_done);
   for (const auto c : sorted_by_name(spec.containers()))
-    set_container_status(status.container_statuses().add(), pod, c, in);
+    set_container_status(status.container_statuses().add(), pod, c, in, init_done);
   for (const auto c : sorted_by_name(api::ephemeral_containers(spec)))
-    set_container_status(status.ephemeral_container_statuses().add(), pod, c, in);
+    set_container_status(status.ephemeral_container_statuses().add(), pod, c, in, init_done);
   status.set_phase(phase_of(pod, in, status.view()));
   // Another component's explanation, such as NodeLost, lasts for one phase.
   if (!in.failure && !pod.status().reason().empty() &&

@@ -129,11 +129,26 @@ void StatusWriter::forget(const std::string& uid) {
   last_.erase(uid);
 }
 
-Task<void> StatusWriter::run() {
-  for (std::string last_failure;;) {
+Task<std::map<std::string, StatusWriter::Pending>> StatusWriter::take_batch() {
+  for (;;) {
     while (pending_.empty()) co_await changed_.wait();
     co_await yield();  // workers that are ready in this iteration join the batch
-    const std::map<std::string, Pending> batch = std::exchange(pending_, {});
+    if (env_.clock->now() >= retry_at_) failed_.clear();
+    std::map<std::string, Pending> batch = std::exchange(pending_, {});
+    for (const std::string& uid : failed_) pending_.insert(batch.extract(uid));
+    if (!batch.empty()) co_return batch;
+    if (!pending_.empty()) co_await race(wait_for_new_pod(), env_.clock->sleep_until(retry_at_));
+  }
+}
+
+Task<void> StatusWriter::wait_for_new_pod() {
+  const auto has_failed = [this](const auto& entry) { return failed_.contains(entry.first); };
+  while (std::ranges::all_of(pending_, has_failed)) co_await changed_.wait();
+}
+
+Task<void> StatusWriter::run() {
+  for (std::string last_failure;;) {
+    const std::map<std::string, Pending> batch = co_await take_batch();
     // Entries that forget() removes during the write must not be added back.
     for (const auto& [uid, p] : batch) last_.try_emplace(uid);
     std::vector<client::Write> writes;
@@ -148,7 +163,6 @@ Task<void> StatusWriter::run() {
       });
       results = co_await client_.batch(std::move(writes));
     }
-    bool retry = false;
     std::size_t i = 0;
     for (const auto& [uid, p] : batch) {
       const Result<ObjectPtr>& result = results[i++];
@@ -165,12 +179,13 @@ Task<void> StatusWriter::run() {
                     {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
         }
         last_failure = result.error().message;
-        pending_.try_emplace(uid, p);
-        retry = true;
+        // One that is too large would be refused again. The pod's next sync queues another.
+        if (result.error().code != Code::too_large) pending_.try_emplace(uid, p);
+        if (failed_.empty()) retry_at_ = env_.clock->now() + 1s;
+        failed_.insert(uid);
       }
     }
-    if (!retry) last_failure.clear();
-    if (retry) co_await env_.clock->sleep_for(1s);
+    if (failed_.empty()) last_failure.clear();
   }
 }
 

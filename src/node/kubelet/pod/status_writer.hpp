@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "pod/status.hpp"
@@ -43,12 +44,19 @@ class StatusWriter {
   };
   bool is_no_op(const PodPtr& pod, const StatusPatch& status) const;
   static client::Write patch(corev1::Pod pod, StatusPatch status);
+  // Waits for statuses to write, and removes them from `pending_`.
+  Task<std::map<std::string, Pending>> take_batch();
+  Task<void> wait_for_new_pod();  // until `pending_` has one that is not in `failed_`
 
   Env env_;
   client::Client& client_;
   std::map<std::string, Pending> pending_;                   // by uid
   std::map<std::string, Written> last_;                      // by uid
   const std::map<std::string, Pending>* writing_ = nullptr;  // the batch in progress
+  // The UIDs of pods whose write has failed. Only these wait until `retry_at_`, because the cause
+  // may be the pod, such as its size.
+  std::set<std::string> failed_;
+  TimePoint retry_at_{};
   Signal changed_;
   StaticCallback static_callback_;
 };

@@ -8,8 +8,10 @@ namespace skiff::kubelet {
 namespace {
 
 void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
+  std::map<std::string, Value> of_claims = ctx.claims.health(*pod);
   for (const auto container : pod->spec().containers()) {
-    Value all = ctx.claims.health(*pod, container);
+    const auto claimed = of_claims.find(container.name());
+    Value all = claimed != of_claims.end() ? std::move(claimed->second) : Value();
     const Value plugin_health = ctx.devices.health(pod->uid(), container.name());
     for (const Value& resource : plugin_health.items()) all.push_back(resource);
     if (!all.empty()) input.device_health.emplace(container.name(), std::move(all));
@@ -20,25 +22,32 @@ PodFailure deadline_exceeded() {
   return {"DeadlineExceeded", "Pod was active on the node longer than the specified deadline"};
 }
 
-// The pod's status of this instance; not set if it has none.
-corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) {
-  for (const auto list :
-       {pod.status().container_statuses(), pod.status().init_container_statuses()}) {
-    for (const auto status : list) {
+// What a pod's status says of its regular and init containers.
+class ReportedStatuses {
+ public:
+  explicit ReportedStatuses(corev1::PodStatus status)
+      : regular_(status.container_statuses()), init_(status.init_container_statuses()) {}
+
+  // Not set if it describes another instance.
+  corev1::ContainerStatus of(const std::string& name, const std::string& id) const {
+    for (const auto status : {regular_[name], init_[name]}) {
       if (runtime_container_id(status.container_id()) == id) return status;
     }
+    return api::absent<corev1::ContainerStatus>();
   }
-  return api::absent<corev1::ContainerStatus>();
-}
+
+ private:
+  api::ByName<corev1::ContainerStatus> regular_, init_;
+};
 
 }  // namespace
 
 PodWorker::PodWorker(const Context& context, PodPtr pod)
     : ctx_(context),
-      pod_(context, std::move(pod), [this] { publish_status(); }),
+      pod_(context, std::move(pod), [this] { report_progress(); }),
       prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] {
         // The sync may be blocked by a pull, a hook or a grace period.
-        if (has_running_containers()) publish_status();
+        if (has_running_containers()) report_progress();
         request_sync();
       }) {}
 
@@ -166,6 +175,7 @@ Task<void> PodWorker::manage() {
       next = env.clock->now() + set_up_retry_delay(failures++);
     }
     if (finished_) co_return;
+    if (const Duration pause = batch_period(); pause > 0s) co_await env.clock->sleep_for(pause);
     co_await trigger.wait(next);
   }
   if (pod_.suspended()) {
@@ -259,8 +269,11 @@ Task<TimePoint> PodWorker::act(Actions actions) {
   if (PodWorkers preempted;
       !resize_.missing().empty() && is_critical_pod(*pod_) && !pod_.stopping())
     (void)preempt(resize_.missing(), preempted);
-  for (const std::string& name : std::exchange(due_before_kill_, {})) {
-    if (std::ranges::count(actions.start, name) == 0) actions.start.push_back(name);
+  if (!due_before_kill_.empty()) {
+    const std::set<std::string> planned(actions.start.begin(), actions.start.end());
+    for (const std::string& name : std::exchange(due_before_kill_, {})) {
+      if (!planned.contains(name)) actions.start.push_back(name);
+    }
   }
   if (actions.restart_all) {
     co_await restart_all();
@@ -295,11 +308,12 @@ Task<TimePoint> PodWorker::act(Actions actions) {
 }
 
 bool PodWorker::must_report_before(const std::vector<std::string>& names) const {
-  return std::ranges::any_of(names, [this](const std::string& name) {
+  const ReportedStatuses reported(pod_->status());
+  return std::ranges::any_of(names, [&](const std::string& name) {
     // The hook can take long. And a crash interrupts the pod's readiness, however briefly.
     const auto last = containers_.newest(name);
-    return find_container(*pod_, name).lifecycle().has_post_start() ||
-           (last && !containers_.is_marked(name) && reported_status(*pod_, last->id).ready());
+    return pod_.container(name).lifecycle().has_post_start() ||
+           (last && !containers_.is_marked(name) && reported.of(name, last->id).ready());
   });
 }
 
@@ -318,7 +332,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
                "Pod sandbox changed, it will be killed and re-created.");
     // A container that is interrupted here has not completed, even if it exits with 0.
     for (const auto& [name, status] : containers_.running()) {
-      if (runs_in_new_sandbox(*pod_, name, status))
+      if (runs_in_new_sandbox(*pod_, pod_.container(name), status))
         containers_.mark(name, ContainerRecords::Restart::replaced);
     }
     co_await containers_.save();
@@ -362,23 +376,24 @@ Task<void> PodWorker::restart_all() {
   }
   co_await containers_.read_termination_messages();
   for (const auto& name : containers_.names()) {
-    if (is_ephemeral(*pod_, name)) continue;
+    if (is_ephemeral(*pod_, pod_.container(name))) continue;
     containers_.mark(name, ContainerRecords::Restart::replaced);
     starter_.reset(name);
   }
 }
 
 void PodWorker::update_probes() {
+  const ReportedStatuses reported(pod_->status());
   for (const auto& name : containers_.names()) {
     const auto newest = containers_.newest(name);
-    const corev1::Container container = find_container(*pod_, name);
+    const corev1::Container container = pod_.container(name);
     if (!newest || newest->state != runtime::ContainerState::running || !container.is_set()) {
       prober_.forget(name);
       continue;
     }
-    prober_.watch(pod_.tasks(),
-                  {pod_.ptr(), container, reported_status(*pod_, newest->id), newest->id,
-                   container_field(*pod_, name), sandbox_.probe_address(), newest->started_at});
+    prober_.watch(pod_.tasks(), {pod_.ptr(), container, reported.of(name, newest->id), newest->id,
+                                 container_field(*pod_, container), sandbox_.probe_address(),
+                                 newest->started_at});
   }
 }
 
@@ -403,6 +418,28 @@ StatusPatch PodWorker::status(bool ended) const {
   if (!in.failure && !api::is_pod_terminal(*pod_) && active_deadline() <= ctx_.env.clock->now())
     in.failure = deadline_exceeded();
   return make_status(*pod_, in);
+}
+
+// About ten times the CPU time that a sync and the write of its status take.
+Duration PodWorker::batch_period() const {
+  constexpr std::int64_t kFew = 32;
+  std::int64_t containers = 0;
+  for (const auto list : api::container_lists(pod_->spec())) containers += std::ssize(list);
+  return containers <= kFew ? 0us : 500us * containers;
+}
+
+void PodWorker::report_progress() {
+  const Duration delay = batch_period();
+  if (delay == 0s) return publish_status();
+  if (std::exchange(status_due_, true)) return;
+  pod_.tasks().spawn(
+      "status", contain(ctx_.env, "kubelet", pod_->key().to_string(), publish_status_after(delay)));
+}
+
+Task<void> PodWorker::publish_status_after(Duration delay) {
+  co_await ctx_.env.clock->sleep_for(delay);
+  status_due_ = false;
+  if (!pod_.ending() || has_running_containers()) publish_status();
 }
 
 void PodWorker::publish_status() {

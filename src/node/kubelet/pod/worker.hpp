@@ -59,7 +59,7 @@ class PodWorker {
   // The pod with its allocated resources.
   PodPtr pod() const { return pod_.ptr(); }
   // Returns true if any container is running.
-  bool has_running_containers() const { return !containers_.running().empty(); }
+  bool has_running_containers() const { return containers_.any_running(); }
   // The sandbox's ID, or "".
   const std::string& sandbox() const noexcept { return sandbox_.id(); }
   // The newest instance of a container.
@@ -70,6 +70,9 @@ class PodWorker {
   std::optional<runtime::ContainerStatus> logged_instance(const std::string& container,
                                                           bool previous) const;
   const Prober& prober() const noexcept { return prober_; }
+  void warn(std::string_view reason, std::string message) {
+    pod_.event("Warning", reason, std::move(message));
+  }
 
  private:
   using State = PodLifecycle::State;
@@ -92,6 +95,12 @@ class PodWorker {
   StatusPatch status(bool ended) const;
   // Reports a pod that has not ended, and so never a terminal phase.
   void publish_status();
+  // A sync and a status visit all containers, and each container causes some of them. So a pod with
+  // many containers collects their changes for this long.
+  Duration batch_period() const;
+  // Calls publish_status(), once in each batch_period().
+  void report_progress();
+  Task<void> publish_status_after(Duration delay);
 
   // Admission (pod_admission.cpp).
   // Fails only if the decision has to wait. Otherwise the pod is running or failing afterwards.
@@ -141,6 +150,7 @@ class PodWorker {
   bool cleaned_up_ = false;
   bool finished_ = false;
   bool checkpoints_lost_ = false;
+  bool status_due_ = false;  // publish_status_after() is waiting
   enum class Remains : std::uint8_t { kept, discarding, discarded };
   Remains remains_ = Remains::kept;  // the containers and logs, after the pod has ended
 };

@@ -5,6 +5,7 @@
 #include "images/image_api.hpp"
 #include "server/node_logs.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/body_guard.hpp"
@@ -201,7 +202,7 @@ Task<http::Response> NodeApi::metrics(std::string path) {
   std::string text;
   if (path == "/metrics") {
     text = co_await stats_.kubelet_metrics();
-    text += without_control_plane(env_.metrics->render());
+    text += without_control_plane(env_.metrics->render()) + render_accounts();
   } else if (path == "/metrics/cadvisor") {
     text = co_await stats_.cadvisor_metrics();
   } else if (path == "/metrics/resource") {

@@ -14,12 +14,16 @@ Result<Shares::Lease> StreamQuota::reserve(std::size_t bytes) {
       std::min(MemoryMonitor::limit() / 8, descriptors / 8 * kForwardedConnectionBytes));
   Shares::Lease lease = memory_.acquire(namespace_, bytes);
   if (!lease) {
+    ran_short_ = true;
     return Error{
         Code::too_many_requests,
         "failed to open a stream: namespace " + namespace_ +
             " has too many exec, attach and port-forward streams on this node; close some"};
   }
-  lease.on_revoked([this] { revoke(); });
+  lease.on_revoked([this] {
+    ran_short_ = true;
+    revoke();
+  });
   return lease;
 }
 

@@ -26,6 +26,8 @@ class StreamQuota {
   Task<void> revoked();
   // Never returns. Cancelling it ends the session in the same way.
   Task<void> revoke_when_cancelled();
+  // Whether a lease was refused or taken.
+  bool ran_short() const noexcept { return ran_short_; }
 
  private:
   void revoke();
@@ -33,6 +35,7 @@ class StreamQuota {
   Shares& memory_;
   std::string namespace_;
   bool revoked_ = false;
+  bool ran_short_ = false;
   Signal changed_;
 };
 

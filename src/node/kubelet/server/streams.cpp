@@ -170,6 +170,12 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
   }
+  if (PodWorker* worker = quota.ran_short() ? find_(path[1], path[2]).worker : nullptr) {
+    worker->warn(
+        "TooManyStreams",
+        "An exec, attach or port-forward stream was refused or ended: the node is short of "
+        "memory for them, and this namespace is among those with the most.");
+  }
   if (done && !*done && !exchange->responded()) {
     exchange->respond(stream_error_response(done->error()));
   }

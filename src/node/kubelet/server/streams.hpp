@@ -41,7 +41,7 @@ class NodeStreams {
   Env env_;
   runtime::Runtime& runtime_;
   FindPod find_;
-  Shares memory_{0, Shares::WhenLargest::refuse};  // StreamQuota sets its capacity
+  Shares memory_{0, Shares::WhenLargest::refuse, "stream_bytes"};  // StreamQuota sets its size
 };
 
 }  // namespace skiff::kubelet

@@ -285,12 +285,13 @@ Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
   return invalid("unsupported fieldPath: " + path);
 }
 
-Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
+Result<std::string> downward_resource(corev1::Pod pod, const api::ContainersByName& containers,
+                                      const std::string& container,
                                       corev1::ResourceFieldSelector reference,
                                       const EnvironmentSources& sources) {
   const auto& resource = reference.resource();
   const auto& name = reference.container_name();
-  const auto c = find_container(pod, name.empty() ? container : name);
+  const auto c = containers[name.empty() ? std::string_view(container) : name.view()];
   if (!c.is_set()) return invalid("container " + name + " not found");
   const std::size_t dot = resource.find('.');
   const std::string kind = resource.substr(0, dot);
@@ -373,7 +374,8 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
 
 Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
                                            EnvironmentSources sources, ObjectCache* cache) {
-  const corev1::Container spec = find_container(*pod, container);
+  const api::ContainersByName containers(pod->spec());
+  const corev1::Container spec = containers[container];
   if (!spec.is_set()) co_return invalid("container " + container + " not found");
   SourceReader reader(cache, pod->ns(), spec, sources.max_bytes);
   Environment env(sources.max_bytes);
@@ -395,7 +397,8 @@ Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
     } else if (from.field_ref().is_set()) {
       SKIFF_CO_TRY(text, downward_field(*pod, from.field_ref().field_path(), sources));
     } else if (from.resource_field_ref().is_set()) {
-      SKIFF_CO_TRY(text, downward_resource(*pod, container, from.resource_field_ref(), sources));
+      SKIFF_CO_TRY(
+          text, downward_resource(*pod, containers, container, from.resource_field_ref(), sources));
     } else if (from.file_key_ref().is_set()) {
       SKIFF_CO_TRY(text, co_await file_value(pod, from.file_key_ref(), &sources));
     } else if (from.secret_key_ref().is_set()) {

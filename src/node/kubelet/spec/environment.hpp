@@ -77,7 +77,8 @@ Result<std::optional<std::string>> env_file_value(std::string_view text, std::st
 Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
                                    const EnvironmentSources& sources);
 // resourceFieldRef: "limits.cpu" and the like, divided and rounded up.
-Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
+Result<std::string> downward_resource(corev1::Pod pod, const api::ContainersByName& containers,
+                                      const std::string& container,
                                       corev1::ResourceFieldSelector reference,
                                       const EnvironmentSources& sources);
 

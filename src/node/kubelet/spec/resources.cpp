@@ -57,6 +57,7 @@ std::int64_t oom_memory_request(corev1::Pod pod, corev1::Container container) {
     for (const auto c : spec.containers()) smallest = std::min(smallest, requested(c));
     request = std::max(request, smallest);
   }
+  if (requested(spec) == 0) return request;
   const std::int64_t unclaimed = std::max<std::int64_t>(
       0, requested(spec) - api::container_requests(spec.json())["memory"].value());
   return request + unclaimed / (std::ssize(spec.containers()) + std::ssize(spec.init_containers()));
@@ -84,7 +85,7 @@ std::uint64_t cpu_shares_of(std::int64_t milli) {
   return static_cast<std::uint64_t>(std::clamp<std::int64_t>(milli * 1024 / 1000, 2, 262144));
 }
 
-runtime::Resources container_resources(corev1::Pod pod, corev1::Container container) {
+runtime::Resources container_limits(corev1::Pod pod, corev1::Container container) {
   const auto requests = container.resources().requests();
   const auto limits = container.resources().limits();
   const auto pod_limits = pod.spec().resources().limits();
@@ -95,11 +96,16 @@ runtime::Resources container_resources(corev1::Pod pod, corev1::Container contai
   r.cpu_quota_us = cpu_quota_of(cpu_limit);
   r.cpu_period_us = kPeriodUs;
   r.memory_limit_bytes = bytes_of(has_limit(limits, "memory") ? limits : pod_limits, "memory");
+  add_huge_pages(api::amounts_of(pod_limits.json()), r);
+  add_huge_pages(api::amounts_of(limits.json()), r);
+  return r;
+}
+
+runtime::Resources container_resources(corev1::Pod pod, corev1::Container container) {
+  runtime::Resources r = container_limits(pod, container);
   const bool critical = pod.spec().priority_class_name() == "system-node-critical";
   r.oom_score_adj =
       oom_score_of(critical ? "guaranteed" : qos_class_of(pod), oom_memory_request(pod, container));
-  add_huge_pages(api::amounts_of(pod_limits.json()), r);
-  add_huge_pages(api::amounts_of(limits.json()), r);
   return r;
 }
 

@@ -13,6 +13,8 @@ namespace skiff::kubelet {
 // Millicores on cgroup v1's scale.
 std::uint64_t cpu_shares_of(std::int64_t milli);
 // A container without its own limit inherits the pod-level limit (KEP-2837).
+runtime::Resources container_limits(corev1::Pod pod, corev1::Container container);
+// The same with its OOM score, which depends on all containers.
 runtime::Resources container_resources(corev1::Pod pod, corev1::Container container);
 // The pod cgroup's settings. It is limited by pod-level limits, or else only if every container has
 // limits.

@@ -72,12 +72,11 @@ NestedMounts make_nested_mounts(const std::set<std::string>& volumes,
 Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
                                                           corev1::Container container,
                                                           const Environment& environment) const {
-  std::map<std::string_view, corev1::Volume> volumes;
-  for (const corev1::Volume volume : pod.spec().volumes()) volumes.emplace(volume.name(), volume);
+  const api::ByName volumes(pod.spec().volumes());
   std::vector<runtime::Mount> out;
   for (const corev1::VolumeMount m : container.volume_mounts()) {
     SKIFF_TRY(const ReadyVolume ready, find_ready(pod.uid(), m.name()));
-    const corev1::Volume volume = volumes.at(m.name());
+    const corev1::Volume volume = volumes[m.name()];
     if (ready.block) return invalid("volume " + m.name() + " is a block device");
     runtime::Mount mount;
     mount.container_path = m.mount_path();
@@ -166,6 +165,7 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     Written& written = written_[pod->uid()];
     written.ns = pod->ns();
     written.state_bytes += nested.state_bytes;
+    written.charge = state_account_.charge(written.ns, written.state_bytes);
     written.mount_points += nested.entries;
   }
   SKIFF_CO_TRY(container->mounts, std::move(nested.mounts));

@@ -52,7 +52,8 @@ Task<Result<void>> LostPods::keep_data_if_lost(std::string uid) {
   const api::NamespacedName key{"", options_.node_name};
   const client::Resource<corev1::Node> nodes(client_);
   const auto node = co_await nodes.get(key);
-  if (!node) co_return ignore_error(Code::not_found, node);
+  // A Node that was lost too is about to register again, and is then told of the restore.
+  if (!node) co_return is_node_deleted_() ? ignore_error(Code::not_found, node) : node.error();
   const std::string restore = (*node)->annotations()[wellknown::kStateRestored];
   const auto is_handled = [&] { return files::read_or_empty(record) == restore; };
   if (restore.empty() || co_await env_.blocking->run(is_handled)) co_return Result<void>();

@@ -15,6 +15,9 @@ class LostPods {
   LostPods(Env env, client::Client& client, const Options& options)
       : env_(env), client_(client), options_(options) {}
 
+  // `check` returns whether the Node is known to be deleted, rather than lost.
+  void set_node_check(std::function<bool()> check) { is_node_deleted_ = std::move(check); }
+
   // Call before removing the volumes of a pod that has vanished, and retry after a failure. Needs
   // the API only if the pod has data.
   Task<Result<void>> keep_data_if_lost(std::string uid);
@@ -23,6 +26,7 @@ class LostPods {
   Env env_;
   client::Client& client_;
   const Options& options_;
+  std::function<bool()> is_node_deleted_ = [] { return false; };
   Mutex mutex_{env_.executor};
 };
 

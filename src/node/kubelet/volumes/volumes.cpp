@@ -308,8 +308,9 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
   BlockingPool& threads = own ? *own : *env_.blocking;
   SKIFF_CO_CHECK(co_await threads.run(std::move(write)));
   if (const auto written = written_.find(pod->uid()); usage && written != written_.end()) {
-    written->second.state_bytes +=
-        bytes - std::exchange(written->second.in_memory[volume.name()], bytes);
+    Written& now = written->second;
+    now.state_bytes += bytes - std::exchange(now.in_memory[volume.name()], bytes);
+    now.charge = state_account_.charge(now.ns, now.state_bytes);
   }
   co_return Result<void>();
 }
@@ -408,6 +409,7 @@ Task<Result<void>> VolumeManager::add_object(PodPtr pod, ObjectSource source, Co
 Result<void> VolumeManager::add_downward(corev1::Pod pod,
                                          api::ListView<corev1::DownwardAPIVolumeFile> items,
                                          const EnvironmentSources& sources, Content& content) {
+  const api::ContainersByName containers(pod.spec());
   for (const corev1::DownwardAPIVolumeFile item : items) {
     const auto& path = item.field_ref().field_path();
     if (item.has_field_ref() && !content.fields.contains(path)) {
@@ -417,7 +419,7 @@ Result<void> VolumeManager::add_downward(corev1::Pod pod,
     SKIFF_TRY(std::string text,
               item.has_field_ref()
                   ? Result<std::string>(content.fields.at(path))
-                  : downward_resource(pod, "", item.resource_field_ref(), sources));
+                  : downward_resource(pod, containers, "", item.resource_field_ref(), sources));
     SKIFF_CHECK(content.add(item.path(), {std::move(text), content.mode_of(item)}));
   }
   return {};

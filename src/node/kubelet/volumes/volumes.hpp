@@ -213,7 +213,9 @@ class VolumeManager {
     std::uint64_t state_bytes = 0;                   // of those and of the mount points in them
     std::uint64_t mount_points = 0;                  // including their parents
     bool had_large_volume = false;
+    Shares::Lease charge;  // of `state_bytes`
   };
+  runtime::StateAccount state_account_;
   std::map<std::string, Written> written_;                           // by pod UID
   KeyedMutex pod_locks_{env_.executor};                              // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;       // by pod UID, then by request

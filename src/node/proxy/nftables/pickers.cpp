@@ -96,8 +96,8 @@ std::string picker_name(FrontendKind frontend, const PoolShape& shape) {
 
 RulesPtr Pickers::get(FrontendKind frontend, const PoolShape& shape) {
   const std::string name = picker_name(frontend, shape);
-  if (const auto cached = cache_.find(name); cached != cache_.end()) return cached->second;
-  std::erase_if(cache_, [](const auto& entry) { return entry.second.use_count() == 1; });
+  if (const auto cached = cache_.find(name); cached != cache_.end()) return cached->second.rules;
+  std::erase_if(cache_, [](const auto& entry) { return entry.second.rules.use_count() == 1; });
   std::vector<Rule> rules;
   for (const Protocol protocol : {Protocol::tcp, Protocol::udp, Protocol::sctp}) {
     const Rule found = look_up(ip_, frontend, protocol);
@@ -109,7 +109,19 @@ RulesPtr Pickers::get(FrontendKind frontend, const PoolShape& shape) {
     for (Choice& c : choose_endpoint(ip_, found, shape))
       rules.push_back(load_target_port(c.rule, ip_, frontend).dnat(ip_.family, c.address, kFlags));
   }
-  return cache_[name] = std::make_shared<const std::vector<Rule>>(std::move(rules));
+  const auto shared = std::make_shared<const std::vector<Rule>>(std::move(rules));
+  cache_[name] = {shape, shared};
+  return shared;
+}
+
+Items Pickers::reusable() const {
+  constexpr std::uint32_t kMaxCount = 128;  // each kept chain slows down the addition of elements
+  Items out;
+  for (const auto& [name, picker] : cache_) {
+    if (picker.shape.count <= kMaxCount && picker.shape.affinity_seconds == 0)
+      out.chains.emplace_hint(out.chains.end(), name, picker.rules);
+  }
+  return out;
 }
 
 }  // namespace skiff::proxy

@@ -52,10 +52,18 @@ class Pickers {
  public:
   explicit Pickers(bool v6 = false) : ip_(nft::ip_header(v6)) {}
   RulesPtr get(FrontendKind frontend, const PoolShape& shape);
+  // The chains of the cached pickers that a pool is likely to need again: those for small pools
+  // without affinity. They stay cached while the result exists.
+  Items reusable() const;
 
  private:
+  struct Picker {
+    PoolShape shape;
+    RulesPtr rules;
+  };
+
   nft::IpHeader ip_;
-  std::map<std::string, RulesPtr> cache_;
+  std::map<std::string, Picker> cache_;
 };
 
 // Orders `wanted` so that targets of `before` keep their index as far as possible, and few elements

@@ -172,6 +172,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   drop_process(c->status.config);
   c->plan = std::move(prepared.plan);
   c->state_bytes = prepared.state_bytes;
+  c->state_charge = state_account_.charge(sandbox->status.config.name_space, c->state_bytes);
   c->status.user = prepared.user;
   c->status.group = prepared.group;
   c->status.groups = std::move(prepared.groups);

@@ -7,6 +7,7 @@
 
 #include <cerrno>
 #include <filesystem>
+#include <map>
 
 #include "cri/files.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -65,26 +66,26 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   return canonical;
 }
 
+using MountTable = std::map<std::string, sys::MountEntry>;  // the topmost at each mount point
+
+Result<MountTable> read_mount_table() {
+  SKIFF_TRY(const std::string text, files::read("/proc/self/mountinfo", 16U << 20U));
+  MountTable table;
+  for (const sys::MountEntry& entry : sys::parse_mountinfo(text)) table[entry.mount_point] = entry;
+  return table;
+}
+
 // The mount that `source` is on must be shared. To only receive mounts, it may also be a slave.
-Result<void> check_propagation(const std::string& source, Propagation propagation) {
-  if (propagation == Propagation::none) return {};
+Result<void> check_propagation(const MountTable& table, const std::string& source,
+                               Propagation propagation) {
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
   if (ec) return errno_error(ec.value(), "volume " + source);
-  SKIFF_TRY(std::string text, files::read("/proc/self/mountinfo", 16U << 20U));
-  sys::MountEntry best;
-  bool slave = false;
-  for (const std::string_view line : split_nonempty(text, "\n")) {
-    for (auto& entry : sys::parse_mountinfo(line)) {
-      const auto& point = entry.mount_point;
-      const bool contains_path = point == "/" || is_within(path, point);
-      if (!contains_path || point.size() < best.mount_point.size()) continue;
-      best = std::move(entry);
-      slave = line.find(" master:") < line.find(" - ");
-    }
-  }
+  std::filesystem::path point = path;
+  while (!table.contains(point) && point.has_relative_path()) point = point.parent_path();
+  const sys::MountEntry best = table.contains(point) ? table.at(point) : sys::MountEntry();
   const bool only_receives = propagation == Propagation::host_to_container;
-  if (best.shared || (only_receives && slave)) return {};
+  if (best.shared || (only_receives && best.slave)) return {};
   return invalid(fmt::format(R"(path "{0}" is mounted on "{1}" but it is not a shared {2}mount; )"
                              "on the node, run: mount --make-rshared {1}",
                              path, best.mount_point, only_receives ? "or slave " : ""));
@@ -158,7 +159,12 @@ Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
       // exist.
       SKIFF_CHECK(make_directories(m.host_path));
     }
-    SKIFF_CHECK(check_propagation(m.host_path, m.propagation));
+  }
+  const auto propagates = [](const Mount& m) { return m.propagation != Propagation::none; };
+  if (std::ranges::none_of(out, propagates)) return out;
+  SKIFF_TRY(const MountTable table, read_mount_table());
+  for (const Mount& m : out) {
+    if (propagates(m)) SKIFF_CHECK(check_propagation(table, m.host_path, m.propagation));
   }
   return out;
 }

@@ -344,7 +344,9 @@ Task<Result<void>> RuntimeImpl::recover() {
     if (!sandbox->status.config.host_network) sandbox->status.netns_path = layout_.netns(f.id);
     sandboxes_[f.id] = sandbox;
     for (const auto& fc : f.containers) {
-      containers_[fc.id] = recovered_container(env_.executor, sandbox->status, fc);
+      const ContainerPtr c = recovered_container(env_.executor, sandbox->status, fc);
+      c->state_charge = state_account_.charge(sandbox->status.config.name_space, c->state_bytes);
+      containers_[fc.id] = c;
     }
     sandbox->released = f.stopped;
     if (f.stopped) {

@@ -35,6 +35,7 @@ struct ContainerRecord {
   std::optional<LaunchPlan> plan;  // until it is started
   bool overlay = true;
   std::uint64_t state_bytes = 0;  // see check_state_space()
+  Shares::Lease state_charge;
   Mutex mutex;
   Signal changed;
 };
@@ -153,6 +154,7 @@ class RuntimeImpl final : public Runtime {
   Env env_;
   RuntimeOptions options_;
   Layout layout_;
+  StateAccount state_account_;
   std::shared_ptr<sys::Cgroups> cgroups_;
   bool overlay_ = true;
   bool recovered_ = false;

@@ -4,6 +4,8 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include <set>
+
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -213,6 +215,8 @@ class PlanCompiler {
 
   // Opens bind sources before pivot_root hides the host's file system.
   void open_binds() {
+    const std::set<std::string_view> canonical(context_.canonical_sources.begin(),
+                                               context_.canonical_sources.end());
     std::uint64_t slot = 0;
     for (const auto& m : config_.mounts) {
       auto options = parse_mount_options(m.options);
@@ -232,10 +236,7 @@ class PlanCompiler {
       if (!source.starts_with('/')) source = context_.bundle + "/" + source;
       std::uint64_t flags = options.bind_flags;
       if ((flags & (bind_private | bind_slave | bind_shared)) == 0) flags |= bind_private;
-      const auto& canonical = context_.canonical_sources;
-      if (std::find(canonical.begin(), canonical.end(), source) != canonical.end()) {
-        flags |= bind_no_symlinks;
-      }
+      if (canonical.contains(source)) flags |= bind_no_symlinks;
       steps_.begin(Step::open_bind).number(slot).text(source).number(flags);
       if (!userns_path_.empty()) steps_.begin(Step::map_bind).number(slot);
       ++slot;

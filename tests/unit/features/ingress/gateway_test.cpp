@@ -184,6 +184,26 @@ TEST_CASE("a Gateway keeps its own port, which no other can listen on") {
   CHECK(c.served(own, "any", "/").empty());
 }
 
+TEST_CASE("a namespace gets many ports for its Gateways, and leaves as many for the others") {
+  GatewayCluster c;
+  std::string listeners;
+  for (int i = 0; i < 64; ++i)
+    listeners += fmt::format("{{name: l{0}, protocol: HTTP, port: {0}}},", 8000 + i);
+  const auto spec = "infrastructure: {labels: {a: b}}, listeners: [" + listeners + "]";
+  for (int i = 0; i < 32; ++i) {
+    c.inputs.gateways.push_back(gateway_object<gatewayv1::Gateway>(
+        "Gateway", "a", fmt::format("g{}", i), "gatewayClassName: skiff, " + spec));
+  }
+  c.gateway("b", spec);
+  c.sync();
+  std::size_t ports = 0;
+  for (const auto& [key, result] : c.results.gateways)
+    ports += key.ns == "a" ? result.own_ports.size() : 0;
+  CHECK(ports > 900);
+  CHECK(ports <= 1000);
+  CHECK(c.result("b").own_ports.size() == 64);
+}
+
 TEST_CASE("a request matches only the routes of the most specific listener") {
   GatewayCluster c;
   c.gateway("a",

@@ -219,6 +219,32 @@ TEST_CASE("the cost of a change does not depend on the number of services") {
   CHECK(sizes[0] == sizes[1]);
 }
 
+TEST_CASE("a large table writes the picker for a small pool only once") {
+  constexpr int kServices = 700;
+  Table table({});
+  const auto three = slice({2, 3, 4}), four = slice({2, 3, 4, 5});
+  for (int i = 0; i < kServices; ++i) {
+    const auto s = service(i);
+    table.update({"d", "s" + std::to_string(i)}, *s, {*three});
+  }
+  table.take_changes();
+  const auto s = service(0);
+  const auto resize = [&](const auto& endpoints) {
+    table.update({"d", "s0"}, *s, {*endpoints});
+    return count(table.take_changes());
+  };
+  CHECK(resize(four) == Count{1, 1, 3, 0});
+  CHECK(resize(three) == Count{0, 3, 1, 0});  // the jump to the picker is removed
+  CHECK(resize(four) == Count{0, 1, 3, 0});
+  resize(three);
+
+  SECTION("a full sync omits unused pickers") { CHECK(table.take_everything().chains.size() == 1); }
+  SECTION("they are deleted when the table has become small") {
+    for (int i = 1; i < kServices; ++i) table.remove({"d", "s" + std::to_string(i)});
+    CHECK(table.take_changes().dropped_chains == std::vector<std::string>{"service-ips/4"});
+  }
+}
+
 TEST_CASE("the life cycle of a Service") {
   Table table({});
   const auto s = service(1, ", nodePort: 30080");

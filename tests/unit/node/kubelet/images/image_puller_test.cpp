@@ -27,7 +27,7 @@ struct OneImage final : runtime::ImageService {
 };
 
 Task<void> ensure(ImagePuller* puller, PodPtr pod) {
-  const PullOutcome outcome = co_await puller->ensure(pod, "a");
+  const PullOutcome outcome = co_await puller->ensure(pod, find_container(*pod, "a"));
   CHECK(outcome.image.has_value());
 }
 

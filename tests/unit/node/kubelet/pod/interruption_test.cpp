@@ -457,6 +457,7 @@ TEST_CASE("objects beyond the limit of watches are polled, and other namespaces 
   CHECK(node.runtime.running() == 1);
   const std::size_t lists = node.api.lists;
   CHECK(lists < 1010);
+  CHECK(node.events_of("TooManyWatches") == 1);
   node.objects.use("u2", client::resources::kSecrets.at("other", "s"));
   node.loop.run();
   CHECK(node.api.lists == lists + 1);

@@ -345,6 +345,28 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
   broken = false;
   loop.run(2s);
   CHECK(find("q")->status().phase() == "Failed");
+
+  // Meanwhile it delays no other pod.
+  Code code = Code::too_many_requests;
+  int attempts = 0;
+  api.check_admission = [&](std::string_view, const client::Ref& ref) -> std::optional<Error> {
+    if (ref.name != "q") return std::nullopt;
+    ++attempts;
+    return Error{code, "no"};
+  };
+  writer.set(find("q"), StatusPatch(yaml("{message: large}")));
+  loop.run(10ms);
+  writer.set(find("p"), StatusPatch(yaml("{message: small}")));
+  loop.run(10ms);
+  CHECK(find("p")->status().message() == "small");
+  CHECK(attempts == 1);
+  loop.run(1s);
+  CHECK(attempts == 2);
+
+  // One that is too large is given up.
+  code = Code::too_large;
+  loop.run(1min);
+  CHECK(attempts == 3);
 }
 
 }  // namespace status_test

@@ -25,6 +25,31 @@ TEST_CASE("a pod starts and reports its status") {
   CHECK(node.events_of("Started") > 0);
 }
 
+TEST_CASE("the number of status writes does not grow with the number of containers") {
+  constexpr std::size_t kContainers = 60;
+  std::string containers;
+  for (std::size_t i = 0; i < kContainers; ++i)
+    containers += fmt::format("{{name: c{}, {}}}, ", i, kDemo);
+  Node node("{restartPolicy: Never, containers: [" + containers + "]}");
+  node.start();
+  node.loop.run(1s);
+  REQUIRE(node.status()["phase"].as_string() == "Running");
+  std::size_t writes = 0;
+  node.api.check_admission = [&](std::string_view, const client::Ref& ref) {
+    writes += ref.name == kPod.name ? 1 : 0;
+    return std::optional<Error>();
+  };
+  for (std::size_t i = 0; i < kContainers; ++i) {
+    node.runtime.exit(fmt::format("c{}", i), 0);
+    node.worker->request_sync();
+    node.loop.run(2ms);
+  }
+  node.loop.run(1s);
+  CHECK(node.status()["phase"].as_string() == "Succeeded");
+  CHECK(writes > 0);
+  CHECK(writes < 10);
+}
+
 TEST_CASE("a pod with a DNS name stays reachable for peers that retry every second") {
   const std::string spec = "restartPolicy: Never, containers: [{name: a, " + kDemo + "}]}";
   const auto finish = [](Node& node) {

@@ -314,7 +314,9 @@ TEST_CASE("the downward API sorts by key, and takes a limit of zero for none") {
   sources.node_allocatable["cpu"] = "4";
   CHECK(downward_field(*pod, "metadata.labels", sources).value() == "a=\"z\"\na.b=\"x\"");
   const Value cpu = yaml("{resource: limits.cpu}");
-  CHECK(downward_resource(*pod, "a", corev1::ResourceFieldSelector(cpu), sources).value() == "4");
+  CHECK(downward_resource(*pod, api::ContainersByName(pod->spec()), "a",
+                          corev1::ResourceFieldSelector(cpu), sources)
+            .value() == "4");
 }
 
 TEST_CASE("subPathExpr requires all of its variables") {
