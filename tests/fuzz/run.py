@@ -1,6 +1,7 @@
 """Runs fuzz targets under libFuzzer, AddressSanitizer and UBSan, each until its coverage levels off."""
 import argparse
 import hashlib
+import math
 import os
 import pathlib
 import re
@@ -65,15 +66,26 @@ def keep(name, run, corpus):
     (HERE / "corpus" / f"{name}.txt").write_text("# Written by ./dev fuzz.\n" + "".join(sorted(kept)))
 
 
+def children_cpu_seconds():
+    times = os.times()
+    return times.children_user + times.children_system
+
+
 def fuzz_until_level(run, corpus, options):
-    """Each round doubles the time. Coverage has leveled off if a round adds less than 0.5%."""
+    """Each round doubles the time. Coverage has leveled off if a round adds less than 0.5%.
+
+    An exposed target continues until it has had its time on a CPU, so that a busy machine does not shorten its run."""
     seconds, inputs, edges, level = 0, 0, 0, False
     while seconds < options.seconds and not level:
         left = options.seconds - seconds
         duration = left if options.exposed else min(left, seconds or FIRST_ROUND_SECONDS)
+        began = children_cpu_seconds()
         output = run(corpus, f"-max_total_time={duration}")
+        if options.exposed:
+            duration = max(1, math.ceil(children_cpu_seconds() - began))
         tried, reached = map(int, re.search(r"^#(\d+)\s+DONE +cov: (\d+)", output, re.M).groups())
-        level = duration == seconds and inputs + tried >= MIN_INPUTS and reached < edges * 1.005
+        has_doubled = not options.exposed and duration == seconds
+        level = has_doubled and inputs + tried >= MIN_INPUTS and reached < edges * 1.005
         seconds, inputs, edges = seconds + duration, inputs + tried, reached
     return f"{edges} edges, {inputs} inputs, {seconds} s, {'leveled off' if level else 'out of time'}"
 
@@ -131,7 +143,7 @@ def main():
     parser.add_argument(
         "--exposed",
         action="store_true",
-        help="use all of --seconds, even if coverage levels off, and skip the targets that have had them since their "
+        help="use all of --seconds as CPU time, even if coverage levels off, and skip the targets that have had them since their "
         "sources changed; NAME then defaults to those that an anonymous peer or a tenant reaches",
     )
     parser.add_argument("--list", action="store_true", help="only print the selected targets")
