@@ -2,6 +2,8 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "skiff/lib/base/scope_exit.hpp"
+
 namespace skiff {
 
 struct Shares::Entry {
@@ -101,9 +103,18 @@ Shares::Lease Shares::acquire(std::string_view tenant, std::size_t amount) {
 
 Task<Shares::Lease> Shares::acquire_in_turn(std::string tenant, std::size_t amount) {
   const Executor executor = co_await asio::this_coro::executor;
-  if (!returned_) returned_ = std::make_unique<Signal>(executor);
-  while (!leaves_room(capacity_, used_, held_by(tenant), amount)) co_await returned_->wait();
-  co_return acquire(tenant, amount);
+  if (!turn_changed_) turn_changed_ = std::make_unique<Signal>(executor);
+  const auto place = waiting_.insert(waiting_.end(), tenant);
+  const ScopeExit leave([&] {
+    waiting_.erase(place);
+    turn_changed_->notify_all();
+  });
+  const auto held = [this](const std::string& name) { return held_by(name); };
+  while (std::min(amount, capacity_) > available() ||
+         std::ranges::min_element(waiting_, {}, held) != place) {
+    co_await turn_changed_->wait();
+  }
+  co_return acquire(tenant, std::min(amount, capacity_));
 }
 
 // Allocates only for a tenant that held nothing, because destructors call it.
@@ -111,7 +122,7 @@ void Shares::set_held(Tenants::iterator tenant, std::size_t held) {
   const std::size_t before = std::exchange(tenant->second.held, held);
   used_ = used_ - before + held;
   if (account_) account_->set(tenant->first, held);
-  if (held < before && returned_) returned_->notify_all();
+  if (held < before && turn_changed_) turn_changed_->notify_all();
   auto rank = ranking_.extract({before, tenant->first});
   if (tenant->second.leases.empty()) {
     tenants_.erase(tenant);

@@ -2,8 +2,8 @@
 //
 // One tenant may use all of it while nobody else needs any. Once it is full, a request displaces
 // the oldest leases of the tenant that holds the most, so nobody can keep others out by coming
-// first. What cannot be taken back is instead granted only while it leaves_room(). The caller
-// chooses the unit and what a tenant is. Not thread-safe.
+// first. For what is held only briefly, requests can wait in turn instead. The caller chooses the
+// unit and what a tenant is. Not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -72,11 +72,13 @@ class Shares {
   void set_capacity(std::size_t capacity) noexcept { capacity_ = capacity; }
   std::size_t used() const noexcept { return used_; }
   std::size_t available() const noexcept { return capacity_ - std::min(capacity_, used_); }
+  std::size_t held_by(std::string_view tenant) const;
   // Whether acquire() would succeed.
   bool can_acquire(std::string_view tenant, std::size_t amount) const;
   // `amount` is at least 1. A request that is refused revokes nothing.
   Lease acquire(std::string_view tenant, std::size_t amount = 1);
-  // Waits until the request leaves_room(), and revokes nothing. `amount` is from 1 to the capacity.
+  // Waits until `amount`, or the whole capacity if that is less, is available, and revokes nothing.
+  // The tenant that holds the least is served first, and of equal ones the earliest request.
   Task<Lease> acquire_in_turn(std::string tenant, std::size_t amount);
 
  private:
@@ -86,7 +88,6 @@ class Shares {
   };
   using Tenants = std::map<std::string, Tenant, std::less<>>;
 
-  std::size_t held_by(std::string_view tenant) const;
   void set_held(Tenants::iterator tenant, std::size_t held);
   void release(Entry& entry) noexcept;
 
@@ -96,7 +97,8 @@ class Shares {
   std::size_t used_ = 0;
   Tenants tenants_;                                             // only those with leases
   std::set<std::pair<std::size_t, std::string_view>> ranking_;  // `held` and name of each
-  std::unique_ptr<Signal> returned_;                            // null until a task waits
+  std::list<std::string> waiting_;        // the tenant of each request, earliest first
+  std::unique_ptr<Signal> turn_changed_;  // null until a task waits
 };
 
 }  // namespace skiff

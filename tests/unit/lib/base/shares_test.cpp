@@ -91,7 +91,8 @@ TEST_CASE("shares: a displaced tenant can keep its small leases") {
   CHECK(states(leases) == "+-+");
 }
 
-TEST_CASE("shares: a tenant that waits with many requests does not hold up another") {
+TEST_CASE(
+    "shares: one tenant may take everything in turn, and the smallest holder is served first") {
   asio::io_context io;
   TaskGroup tasks(io.get_executor());
   Shares shares(20, Shares::WhenLargest::refuse);
@@ -105,14 +106,25 @@ TEST_CASE("shares: a tenant that waits with many requests does not hold up anoth
     io.poll();
     return states(held["a"]) + " " + states(held["b"]);
   };
-  for (const char* tenant : {"a", "a", "a", "b"})
+  for (const char* tenant : {"a", "a", "a", "a", "b"})
     tasks.spawn("wait", wait(&shares, tenant, &held[tenant]));
+  CHECK(granted() == "++ ");
+  held["a"].pop_back();
+  CHECK(granted() == "+ +");
+
+  // A request that is cancelled while it is next does not hold up the others.
+  TaskGroup cancelled(io.get_executor());
+  cancelled.spawn("wait", [](Shares* from) -> Task<void> {
+    (void)co_await from->acquire_in_turn("c", 20);
+  }(&shares));
   CHECK(granted() == "+ +");
   held["b"].clear();
   CHECK(granted() == "+ ");
-  held["a"][0].shrink(2);
+  cancelled.cancel();
   CHECK(granted() == "++ ");
+
   held["a"].clear();
+  shares.set_capacity(5);
   CHECK(granted() == "+ ");
   CHECK(tasks.size() == 0);
 }
