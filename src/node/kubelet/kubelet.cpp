@@ -65,7 +65,7 @@ class Kubelet::Impl {
         pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
         plugins_(env, options_.root_dir + "/plugins_registry",
                  plugin_handlers(&drivers_, &dra_, &devices_)),
-        volumes_(env, client, objects_, options_),
+        volumes_(env, client, objects_, options_, runtime.state_account()),
         local_volumes_(env, client, options_),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),

@@ -99,11 +99,28 @@ def test_large_secrets_leave_room_for_other_pods(server, api):
     api.create(large, manifest("Secret", "medium", stringData={"key": "x" * 100_000}))
     mounts = {"volumeMounts": [mounted(f"/v{i}", f"v{i}") for i in range(10)]}
     check_refused("greedy", container=mounts, volumes=[{"name": f"v{i}", **source} for i in range(10)])
-    server.api.create(large)  # in another namespace
-    start_pods(server.api, pod_with("neighbor", source))
     check_refused("verbose", containers=readers(4, "large"))
     check_refused("numerous", containers=readers(30, "medium"))
     start_pods(api, pod("later"))
+
+
+@pytest.mark.isolated
+@pytest.mark.full
+def test_a_namespace_may_fill_the_space_until_a_smaller_one_needs_it(server, api):
+    def reader(name, count):
+        mounts = {"volumeMounts": [mounted(f"/v{i}", f"v{i}") for i in range(count)]}
+        volumes = [{"name": f"v{i}", "secret": {"secretName": "large"}} for i in range(count)]
+        return busybox_pod(name, container=mounts, volumes=volumes)
+
+    for namespace in api, server.api:
+        namespace.create(manifest("Secret", "large", stringData={"key": "x" * 1_000_000}))
+    start_pods(api, reader("largest", 5), reader("smaller", 2))  # of the 8 MiB beyond the reserve
+    server.api.create(reader("neighbor", 2))
+    api.wait_event("largest", "Evicted", text="low on space in /run", seconds=120)
+    api.create(reader("replacement", 5))
+    server.api.wait_ready("neighbor", seconds=120)
+    api.wait_event("replacement", text="too little free space")
+    assert api.get("pod", "smaller")["status"]["phase"] == "Running"
 
 
 @pytest.mark.isolated
@@ -122,4 +139,5 @@ def test_directories_leave_inodes_for_other_pods(server, api):
     api.create(busybox_pod("sub-paths", container={"volumeMounts": missing}, volumes=volumes))
     api.wait_event("sub-paths", text="too little free space")
     assert os.statvfs(server.state).f_favail > 4000
-    start_pods(server.api, pod_with("neighbor", downward(deep[:1])))
+    server.api.create(pod_with("neighbor", downward(deep[:1])))
+    server.api.wait_ready("neighbor", seconds=120)

@@ -34,6 +34,7 @@
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/state_space.hpp"
 
 namespace skiff::runtime {
 
@@ -401,6 +402,12 @@ class Runtime {
 
   // Waits for the next event. Returns nullopt once closed. Only one task may read.
   virtual Task<std::optional<RuntimeEvent>> next_event() = 0;
+
+  // The built-in runtime enters its containers' configurations here, and the kubelet its volumes.
+  StateAccount& state_account() noexcept { return state_account_; }
+
+ private:
+  StateAccount state_account_;
 };
 
 // Errors: forbidden when this process lacks the privilege to run containers, invalid for options

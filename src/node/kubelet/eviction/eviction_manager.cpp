@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <filesystem>
+
 #include "common/operation_metrics.hpp"
 #include "common/pod.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
@@ -167,6 +169,7 @@ Task<bool> EvictionManager::synchronize() {
     due.emplace_back(soft, options_.eviction_max_grace);
   }
   std::erase_if(due, [&](const auto& one) { return deferred(one.first); });
+  co_await share_state_space();
   // A pod that exceeds its own limit may be the cause of the pressure.
   const bool over_limit = co_await enforce_storage_limits();
   if (over_limit || due.empty()) co_return false;
@@ -239,6 +242,42 @@ Task<bool> EvictionManager::enforce_storage_limits() {
     evicted = true;
   }
   co_return evicted;
+}
+
+Task<void> EvictionManager::share_state_space() {
+  runtime::StateAccount& account = runtime_.state_account();
+  const auto is_waiting = [&](const auto& w) { return account.refused(w->pod()->uid()) > 0; };
+  if (std::ranges::none_of(workers_(), is_waiting)) co_return;
+  // The directory of the volumes exists only once a pod has had one.
+  const std::string directory =
+      options_.memory_dir.empty()
+          ? options_.root_dir
+          : std::filesystem::path(options_.memory_dir).parent_path().string();
+  const std::uint64_t used = account.total();
+  const Result<std::int64_t> available =
+      co_await env_.blocking->run([&] { return runtime::available_state_space(directory, used); });
+  // A pod that has been removed meanwhile would count neither as free space nor as a holder.
+  if (!available || account.total() < used) co_return;
+  const PodWorkers workers = workers_();
+  std::vector<StateHolder> holders;
+  for (const auto& worker : workers) {
+    const std::string uid = worker->pod()->uid();
+    holders.push_back({worker->pod(), account.held(uid), account.refused(uid),
+                       account.promised(uid), worker->active()});
+  }
+  const auto plan = state_space_.plan(holders, *available, env_.clock->now());
+  if (!plan) co_return;
+  account.promise(holders[plan->waiting].pod->uid());
+  PodWorkers evicted;
+  for (const std::size_t i : plan->evicted) {
+    evicted.push_back(workers[i]);
+    workers[i]->evict(fmt::format(
+        "The node was low on space in /run, and a namespace that holds less needed some. This "
+        "pod's environments and its secret, projected and downwardAPI volumes took {}Ki.",
+        holders[i].held >> 10U));
+  }
+  co_await wait_released(env_.clock, evicted, kEvictionTimeout);
+  workers[plan->waiting]->request_sync();
 }
 
 Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>& found) {

@@ -7,6 +7,7 @@
 #include <map>
 #include <string>
 
+#include "eviction/state_space_planner.hpp"
 #include "eviction/storage_limits.hpp"
 #include "node/node.hpp"
 #include "node/pressure.hpp"
@@ -70,6 +71,9 @@ class EvictionManager {
   std::vector<ThresholdBreach> past_grace_period(const std::vector<ThresholdBreach>& soft);
   // Evicts pods that exceed their storage limits. Returns whether there were any.
   Task<bool> enforce_storage_limits();
+  // Evicts pods of the namespaces that hold the most of /run for a pod that was refused space
+  // there.
+  Task<void> share_state_space();
   // Notes new images, and removes unused ones, least recently used first, until `wanted` bytes are
   // freed. Returns how many were. The images in the statuses of `also_used_by` count as used.
   Task<std::uint64_t> free_images(std::uint64_t wanted, std::vector<PodPtr> also_used_by = {});
@@ -92,6 +96,7 @@ class EvictionManager {
     TimePoint last_used = TimePoint::min();
   };
   std::map<std::string, ImageRecord> image_records_;  // by ID
+  StateSpacePlanner state_space_;
   std::string disk_problems_;
   bool checking_disks_ = false;
   Signal disks_checked_{env_.executor};

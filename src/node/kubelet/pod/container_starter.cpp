@@ -103,7 +103,10 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
     co_return problem->retry_at;
   }
   const auto before = containers_.newest(name);
-  if (co_await create_and_start(name, std::move(*pulled->image))) co_return std::nullopt;
+  const Result<void> started = co_await create_and_start(name, std::move(*pulled->image));
+  if (started) co_return std::nullopt;
+  ctx_.runtime.state_account().set_refused(pod_->uid(), "container " + name,
+                                           runtime::refused_state_bytes(started.error()));
   // A container that exits immediately is handled like any other exited container.
   const auto after = containers_.newest(name);
   const bool created = after && (!before || before->id != after->id);
@@ -237,7 +240,7 @@ Task<Result<ContainerStarter::Expanded>> ContainerStarter::expand_in_turn(
               : small.error().reason != kExpansionTooLarge)
       co_return small;
   }
-  // Two of the largest fit, so that one namespace always leaves room for another.
+  // Two of the largest fit, so that one slow start does not hold up all others.
   const std::size_t capacity = MemoryMonitor::limit() / 4;
   const std::size_t max_bytes = std::min(kMaxExpandedBytes, capacity / 2 / kCopiesWhileStarting);
   ctx_.start_memory->set_capacity(capacity);
@@ -353,6 +356,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
     const bool sub_path = id.error().reason == runtime::kInvalidSubPath;
     co_return report_failure(name, sub_path ? kConfigError : kCreateError, id.error());
   }
+  ctx_.runtime.state_account().set_refused(pod->uid(), "container " + name, 0);
   const Result<void> confirmed = co_await confirm_images(*id);
   if (!confirmed) co_return report_failure(name, kCreateError, confirmed.error());
   pod_.event("Normal", "Created", "Container created", name);

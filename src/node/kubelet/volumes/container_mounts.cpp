@@ -54,9 +54,11 @@ NestedMounts make_nested_mounts(const std::set<std::string>& volumes,
   NestedMounts out{std::vector<runtime::Mount>()};
   const auto reserve = [&](const std::string& volume) -> Result<void> {
     if (in_memory.contains(volume)) {
-      const std::uint64_t bytes = out.state_bytes + tmpfs_entry_bytes();
+      const std::uint64_t bytes = tmpfs_entry_bytes();
       SKIFF_CHECK(runtime::check_state_space(volume, bytes, usage));
-      out.state_bytes = bytes;
+      out.state_bytes += bytes;
+      usage.pod += bytes;
+      usage.node += bytes;
     }
     ++out.entries;
     return {};
@@ -140,7 +142,7 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
   // `pod` keeps the views valid.
   auto prepare = [pod, from_api, in_memory, claims, host_paths, mounts = container->mounts,
                   rootfs = container->rootfs,
-                  usage = state_usage(*pod, "")]() -> Result<NestedMounts> {
+                  usage = state_account_.usage(pod->uid())]() -> Result<NestedMounts> {
     for (const auto source : host_paths) SKIFF_CHECK(ensure_host_path(source));
     for (const ReadyVolume& claim : claims) {
       const std::string failure = "failed to open the volume " + claim.path;
@@ -163,9 +165,8 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
       co_await isolated(pod->uid() + " mount points " + container->name, std::move(prepare)));
   if (nested.entries > 0) {
     Written& written = written_[pod->uid()];
-    written.ns = pod->ns();
     written.state_bytes += nested.state_bytes;
-    written.charge = state_account_.charge(written.ns, written.state_bytes);
+    written.charge = state_account_.charge(pod->ns(), pod->uid(), written.state_bytes);
     written.mount_points += nested.entries;
   }
   SKIFF_CO_TRY(container->mounts, std::move(nested.mounts));

@@ -182,6 +182,8 @@ Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources)
     // An image is pulled when a container needs it.
     if (!use.contains(volume.name()) || volume_type(volume) == VolumeType::image) continue;
     Result<ReadyVolume> done = co_await set_up_one(pod, volume, &use, &sources, &budget);
+    state_account_.set_refused(pod->uid(), "volume " + volume.name(),
+                               runtime::refused_state_bytes(done.error()));
     if (done) {
       ready_[pod->uid()][volume.name()] = std::move(*done);
     } else if (result) {
@@ -286,7 +288,11 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
   if (!content.pod_lock) content.pod_lock = co_await pod_locks_.lock(pod->uid());
   const std::uint64_t bytes = tmpfs_bytes(content.files);
   std::optional<runtime::StateUsage> usage;
-  if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
+  Written& before = written_[pod->uid()];
+  if (is_in_memory(type)) {
+    usage = state_account_.usage(pod->uid());
+    usage->replaced = before.in_memory[volume.name()];
+  }
   auto write = [path = from_spec(*pod, volume).path, files = std::move(content.files),
                 group = fs_group_of(*pod), usage, now = env_.clock->wall(),
                 top = (is_in_memory(type) ? memory_root_ : root_) + "/pods/" + pod->uid(),
@@ -295,10 +301,8 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
     SKIFF_CHECK(write_atomically(path, files, group, now, usage));
     return link_volume(path, visible);
   };
-  written_[pod->uid()].ns = pod->ns();
   // An update also visits the earlier content and the mount points. If that can take long, it gets
   // a thread of its own, so that the shared ones stay free for other pods.
-  Written& before = written_.at(pod->uid());
   before.had_large_volume = before.had_large_volume || content.namespace_turn;
   std::optional<BlockingPool> own;
   if ((before.had_large_volume || before.mount_points * kFileOverhead > kSmallVolumeBytes) &&
@@ -310,24 +314,9 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
   if (const auto written = written_.find(pod->uid()); usage && written != written_.end()) {
     Written& now = written->second;
     now.state_bytes += bytes - std::exchange(now.in_memory[volume.name()], bytes);
-    now.charge = state_account_.charge(now.ns, now.state_bytes);
+    now.charge = state_account_.charge(pod->ns(), pod->uid(), now.state_bytes);
   }
   co_return Result<void>();
-}
-
-runtime::StateUsage VolumeManager::state_usage(corev1::Pod pod, const std::string& volume) const {
-  runtime::StateUsage usage;
-  for (const auto& [uid, other] : written_) {
-    std::uint64_t bytes = other.state_bytes;
-    if (uid == pod.uid()) {
-      if (const auto own = other.in_memory.find(volume); own != other.in_memory.end())
-        bytes -= own->second;
-      usage.pod = bytes;
-    }
-    if (other.ns == pod.ns()) usage.name_space += bytes;
-    usage.node += bytes;
-  }
-  return usage;
 }
 
 Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::Volume volume,
@@ -536,6 +525,7 @@ void VolumeManager::forget(const std::string& uid) {
   certificates_.forget(uid);
   ready_.erase(uid);
   written_.erase(uid);
+  state_account_.forget(uid);
   claims_in_use_.erase(uid);
   objects_.release(uid);
 }

@@ -57,9 +57,14 @@ inline constexpr Duration kVolumeResultRetention = 1min;  // longer than any bac
 
 class VolumeManager {
  public:
-  // `options` outlives this object.
-  VolumeManager(Env env, client::Client& client, ObjectCache& objects, const Options& options)
-      : env_(env), client_(client), objects_(objects), options_(options) {}
+  // All references outlive this object.
+  VolumeManager(Env env, client::Client& client, ObjectCache& objects, const Options& options,
+                runtime::StateAccount& state_account)
+      : env_(env),
+        client_(client),
+        objects_(objects),
+        options_(options),
+        state_account_(state_account) {}
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
   void set_csi(CsiVolumes* csi) { csi_ = csi; }
@@ -177,8 +182,6 @@ class VolumeManager {
   Task<Result<std::string>> set_up_nfs(PodPtr pod, std::string volume, NfsShare share);
   Task<Result<ReadyVolume>> set_up_one(PodPtr pod, corev1::Volume volume, const VolumeUse* use,
                                        const EnvironmentSources* sources, Budget* budget);
-  // What the volumes other than `volume` hold in the state directory.
-  runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
                                      const EnvironmentSources* sources, Budget* budget);
   Task<Result<void>> collect_and_write(PodPtr pod, corev1::Volume volume,
@@ -208,14 +211,13 @@ class VolumeManager {
   std::map<std::string, std::set<api::NamespacedName>> claims_in_use_;  // by pod UID
   // What a pod has in its volumes from the API.
   struct Written {
-    std::string ns;
     std::map<std::string, std::uint64_t> in_memory;  // bytes, by volume
     std::uint64_t state_bytes = 0;                   // of those and of the mount points in them
     std::uint64_t mount_points = 0;                  // including their parents
     bool had_large_volume = false;
-    Shares::Lease charge;  // of `state_bytes`
+    runtime::StateAccount::Charge charge;  // of `state_bytes`
   };
-  runtime::StateAccount state_account_;
+  runtime::StateAccount& state_account_;
   std::map<std::string, Written> written_;                           // by pod UID
   KeyedMutex pod_locks_{env_.executor};                              // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;       // by pod UID, then by request

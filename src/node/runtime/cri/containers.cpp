@@ -89,19 +89,6 @@ std::vector<ContainerStatus> RuntimeImpl::list_containers() const {
   return out;
 }
 
-StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
-  StateUsage usage;
-  for (const auto& [id, container] : containers_) {
-    const auto found_sandbox = sandboxes_.find(container->status.sandbox_id);
-    if (found_sandbox == sandboxes_.end()) continue;
-    const SandboxConfig& other = found_sandbox->second->status.config;
-    usage.node += container->state_bytes;
-    if (other.name_space == pod.name_space) usage.name_space += container->state_bytes;
-    if (other.uid == pod.uid) usage.pod += container->state_bytes;
-  }
-  return usage;
-}
-
 ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
                                                 const ContainerRecord& c) const {
   ContainerContext context;
@@ -162,7 +149,8 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   c->status.config = std::move(config);
   c->overlay = overlay_;
   ContainerContext context = container_context(*sandbox, *c);
-  context.state_usage = state_usage(sandbox->status.config);
+  const SandboxConfig& pod = sandbox->status.config;
+  context.state_usage = state_account().usage(pod.uid);
   auto work = [context = std::move(context), paths = std::move(paths)] {
     return prepare_container(context, paths);
   };
@@ -172,7 +160,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   drop_process(c->status.config);
   c->plan = std::move(prepared.plan);
   c->state_bytes = prepared.state_bytes;
-  c->state_charge = state_account_.charge(sandbox->status.config.name_space, c->state_bytes);
+  c->state_charge = state_account().charge(pod.name_space, pod.uid, c->state_bytes);
   c->status.user = prepared.user;
   c->status.group = prepared.group;
   c->status.groups = std::move(prepared.groups);

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -11,8 +10,6 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/fnv.hpp"
-#include "skiff/lib/base/memory.hpp"
-#include "skiff/lib/base/shares.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 
@@ -81,27 +78,6 @@ Result<void> write_text(const std::string& path, std::string_view text) {
   SKIFF_CHECK(file.open(0644));  // containers read some of these files
   SKIFF_CHECK(file.write(text));
   return file.commit();  // no sync(): it would delay every pod start
-}
-
-Result<void> check_state_space(const std::string& directory, std::uint64_t bytes,
-                               StateUsage usage) {
-  if (usage.pod + bytes <= kSmallStateBytes) return {};
-  constexpr std::uint64_t max_reserve = 256U << 20U;
-  struct statvfs disk {};
-  if (::statvfs(directory.c_str(), &disk) != 0) return errno_error(errno, "statvfs " + directory);
-  const auto fits = [&](std::uint64_t total, std::uint64_t available) {
-    const auto reserve = std::min<std::uint64_t>(total * disk.f_frsize / 2, max_reserve);
-    return total == 0 || leaves_room(available * disk.f_frsize, reserve, usage.name_space, bytes);
-  };
-  const bool fits_memory =
-      leaves_room(MemoryMonitor::limit() / 4, usage.node, usage.name_space, bytes);
-  // Directories take no blocks, so each block that is asked for may be an inode instead.
-  if (fits_memory && fits(disk.f_blocks, disk.f_bavail) && fits(disk.f_files, disk.f_favail))
-    return {};
-  return Error{Code::too_large,
-               "the node's /run has too little free space for this namespace; enlarge it and the "
-               "memory, or make the pod's environment and its secret, projected and downwardAPI "
-               "volumes smaller"};
 }
 
 Result<void> make_directories(const std::string& path, unsigned mode) {

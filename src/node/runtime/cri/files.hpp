@@ -117,7 +117,7 @@ struct ContainerContext {
   bool overlay = true;
   std::string seccomp_root;
   sys::Cgroups* cgroups = nullptr;
-  StateUsage state_usage;  // of the other containers
+  StateUsage state_usage;
 };
 // Removes the environment and the command line, whose size has no relation to that of the pod. Once
 // a container is prepared, only its config.json is asked for them.

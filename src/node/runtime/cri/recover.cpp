@@ -345,7 +345,8 @@ Task<Result<void>> RuntimeImpl::recover() {
     sandboxes_[f.id] = sandbox;
     for (const auto& fc : f.containers) {
       const ContainerPtr c = recovered_container(env_.executor, sandbox->status, fc);
-      c->state_charge = state_account_.charge(sandbox->status.config.name_space, c->state_bytes);
+      const SandboxConfig& pod = sandbox->status.config;
+      c->state_charge = state_account().charge(pod.name_space, pod.uid, c->state_bytes);
       containers_[fc.id] = c;
     }
     sandbox->released = f.stopped;

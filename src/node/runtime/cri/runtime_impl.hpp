@@ -35,7 +35,7 @@ struct ContainerRecord {
   std::optional<LaunchPlan> plan;  // until it is started
   bool overlay = true;
   std::uint64_t state_bytes = 0;  // see check_state_space()
-  Shares::Lease state_charge;
+  StateAccount::Charge state_charge;
   Mutex mutex;
   Signal changed;
 };
@@ -142,7 +142,6 @@ class RuntimeImpl final : public Runtime {
 
   Result<SandboxPtr> find_sandbox(const std::string& id) const;
   Result<ContainerPtr> find_container(const std::string& id) const;
-  StateUsage state_usage(const SandboxConfig& pod) const;
   ContainerContext container_context(const SandboxRecord& sandbox, const ContainerRecord& c) const;
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;
   std::string new_id();
@@ -154,7 +153,6 @@ class RuntimeImpl final : public Runtime {
   Env env_;
   RuntimeOptions options_;
   Layout layout_;
-  StateAccount state_account_;
   std::shared_ptr<sys::Cgroups> cgroups_;
   bool overlay_ = true;
   bool recovered_ = false;

@@ -54,7 +54,7 @@ struct Node {
   runtime::ImageStore images{loop.env, image_options(directory.path)};
   Options options = kubelet_options(directory.path);
   ObjectCache objects{loop.env, api};
-  VolumeManager volumes{loop.env, api, objects, options};
+  VolumeManager volumes{loop.env, api, objects, options, runtime.state_account()};
   client::EventRecorder events{loop.env, api, "kubelet", "n1"};
   ImagePuller puller{loop.env, api, images, objects, events, options};
   StatusWriter statuses{loop.env, api};
