@@ -12,13 +12,6 @@ namespace skiff {
 // Amounts by namespace; "" stands for what belongs to none.
 using Holdings = std::map<std::string, std::uint64_t, std::less<>>;
 
-// Whether a tenant that has `held` of the `used` amount may take `amount` more, and never be asked
-// to return it: as much as it holds has to stay free, so those who hold less are served longer.
-constexpr bool leaves_room(std::uint64_t capacity, std::uint64_t used, std::uint64_t held,
-                           std::uint64_t amount) {
-  return used + held + amount <= capacity;
-}
-
 // What each namespace has to give up to free `amount`, or as much as is possible: the largest are
 // cut to one level, and the others are not in the result. Nobody loses its part of `exempt`.
 Holdings fair_losses(const Holdings& held, std::uint64_t amount, const Holdings& exempt = {});

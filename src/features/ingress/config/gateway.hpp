@@ -77,6 +77,7 @@ struct GatewayResult {
   bool on_nodes = false;          // the nodes' addresses serve all of its listeners
   // The ports of its Service, and the ports of the nodes that they lead to. Empty: it needs none.
   std::map<std::uint16_t, std::uint16_t> own_ports;
+  bool lacks_own_ports = false;   // they ran short, and its namespace is among those with the most
   std::string requested_address;  // for that Service; "": any
 };
 

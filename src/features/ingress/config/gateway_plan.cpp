@@ -142,6 +142,10 @@ class Planner {
       co_await yield();
     }
     for (PlannedGateway& gateway : gateways_) {
+      ports_.request(gateway);
+      co_await yield();
+    }
+    for (PlannedGateway& gateway : gateways_) {
       ports_.assign(gateway);
       for (const PlannedListener& l : gateway.listeners) open_listener(l);
       co_await yield();

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -76,6 +75,13 @@ std::vector<std::string> port_records(gatewayv1::GatewayStatus status) {
   return out;
 }
 
+PortAssigner::PortAssigner(WebPorts web_ports, bool allocates)
+    : web_ports_(web_ports), allocates_(allocates), own_shares_(0, Shares::WhenLargest::refuse) {
+  take_number(web_ports.http);
+  take_number(web_ports.https);
+  own_shares_.set_capacity(kOwnPortCount - own_.size());
+}
+
 std::string PortAssigner::claim_shared_port(PlannedListener& l) {
   if (!l.gateway->result.requested_address.empty()) return "The Gateway requests an address";
   const std::uint16_t number = l.port() == 80    ? web_ports_.http
@@ -98,25 +104,37 @@ std::string PortAssigner::claim_shared_port(PlannedListener& l) {
   return "";
 }
 
-bool PortAssigner::take_own_port(PlannedGateway& gateway, std::uint16_t port, std::uint16_t own) {
-  if (!is_own_port(own) || own == web_ports_.http || own == web_ports_.https ||
-      !own_.insert(own).second) {
-    return false;
+void PortAssigner::acquire_own_port(PlannedGateway& gateway, std::uint16_t port) {
+  Shares::Lease lease = own_shares_.acquire(gateway.object.ns());
+  if (!lease) {
+    gateway.result.lacks_own_ports = true;
+    return;
   }
-  ++own_by_namespace_[gateway.object.ns()];
-  gateway.result.own_ports[port] = own;
-  return true;
+  gateway.result.own_ports[port] = 0;
+  auto& holders = holders_[gateway.object.ns()];
+  holders.emplace_back(&gateway, port);
+  lease.on_revoked([&holders] {
+    const auto [loser, lost] = holders.back();
+    holders.pop_back();
+    loser->result.own_ports.erase(lost);
+    loser->result.lacks_own_ports = true;
+  });
+  leases_.push_back(std::move(lease));
+}
+
+bool PortAssigner::take_number(std::uint16_t own) {
+  return is_own_port(own) && own_.insert(own).second;
 }
 
 // The search starts at a different port for each Gateway, so that a released port is seldom reused
 // while clients still connect to it.
-void PortAssigner::allocate_own_port(PlannedGateway& gateway, std::uint16_t port) {
-  if (!leaves_room(kOwnPortCount, own_.size(), own_by_namespace_[gateway.object.ns()], 1)) return;
+std::uint16_t PortAssigner::allocate_number(const PlannedGateway& gateway) {
   const std::size_t start = fnv1a_64(gateway.object.uid()) % kOwnPortCount;
   for (std::size_t i = 0; i < kOwnPortCount && own_.size() < kOwnPortCount; ++i) {
     const auto own = static_cast<std::uint16_t>(kFirstOwnPort + (start + i) % kOwnPortCount);
-    if (take_own_port(gateway, port, own)) return;
+    if (take_number(own)) return own;
   }
+  return 0;
 }
 
 void PortAssigner::keep_recorded(PlannedGateway& gateway) {
@@ -125,13 +143,15 @@ void PortAssigner::keep_recorded(PlannedGateway& gateway) {
     if (recorded_condition(l, kSharedPortCondition).message() == shared_port_record(l).message) {
       claim_shared_port(l);
     }
-    if (!gateway.result.own_ports.contains(l.port())) {
-      take_own_port(gateway, l.port(), recorded_own_port(l));
+    const std::uint16_t own = recorded_own_port(l);
+    if (!gateway.result.own_ports.contains(l.port()) && take_number(own)) {
+      acquire_own_port(gateway, l.port());  // there is a lease for each number
+      gateway.result.own_ports[l.port()] = own;
     }
   }
 }
 
-void PortAssigner::assign(PlannedGateway& gateway) {
+void PortAssigner::request(PlannedGateway& gateway) {
   GatewayResult& result = gateway.result;
   result.on_nodes = !gateway.rejection;
   for (PlannedListener& l : gateway.listeners) {
@@ -147,11 +167,20 @@ void PortAssigner::assign(PlannedGateway& gateway) {
   const bool needs_service = !result.on_nodes || !result.own_ports.empty() ||
                              !infrastructure.labels().empty() ||
                              !infrastructure.annotations().empty();
+  if (!needs_service || !allocates_) return;
+  for (const PlannedListener& l : gateway.listeners) {
+    if (needs_port(l) && !result.own_ports.contains(l.port())) acquire_own_port(gateway, l.port());
+  }
+}
+
+void PortAssigner::assign(PlannedGateway& gateway) {
+  GatewayResult& result = gateway.result;
+  for (auto& [port, own] : result.own_ports) {
+    if (own == 0) own = allocate_number(gateway);
+  }
+  std::erase_if(result.own_ports, [](const auto& entry) { return entry.second == 0; });
   for (PlannedListener& l : gateway.listeners) {
     if (!needs_port(l)) continue;
-    if (needs_service && allocates_ && !result.own_ports.contains(l.port())) {
-      allocate_own_port(gateway, l.port());
-    }
     if (const auto own = result.own_ports.find(l.port()); own != result.own_ports.end()) {
       l.own_port = own->second;
       l.result.conditions.push_back(

@@ -6,11 +6,15 @@
 // which serve nothing else, and a Service that leads to them.
 //
 // The controller records both in the conditions of each listener, where the authors of Gateways
-// cannot change them. What is recorded takes precedence over all other requests.
+// cannot change them. What is recorded takes precedence over all other requests, except that
+// namespaces share the own ports: once all are taken, the one with the most loses those of its
+// newest Gateways. Another Gateway gets such a port only after the loser's record is gone, so that
+// the loser's Service no longer leads to it.
 #pragma once
 
 #include "config/gateway_listeners.hpp"
 #include "config/plan.hpp"
+#include "skiff/lib/base/shares.hpp"
 
 namespace skiff::ingress {
 
@@ -22,12 +26,12 @@ std::vector<std::string> port_records(gatewayv1::GatewayStatus status);
 
 class PortAssigner {
  public:
-  PortAssigner(WebPorts web_ports, bool allocates) : web_ports_(web_ports), allocates_(allocates) {}
+  PortAssigner(WebPorts web_ports, bool allocates);
 
-  // Call keep_recorded() for all Gateways, oldest first, and then assign() for all of them. These
-  // set the listeners' ports, add the conditions that record them, and set the ports in the
-  // results.
+  // Call each of these for all Gateways, oldest first, before the next one. They set the listeners'
+  // ports, add the conditions that record them, and set the ports in the results.
   void keep_recorded(PlannedGateway& gateway);
+  void request(PlannedGateway& gateway);
   void assign(PlannedGateway& gateway);
 
  private:
@@ -38,14 +42,20 @@ class PortAssigner {
 
   // Returns why the listener cannot have its shared port, or "" if it now has it.
   std::string claim_shared_port(PlannedListener& l);
-  bool take_own_port(PlannedGateway& gateway, std::uint16_t port, std::uint16_t own);
-  void allocate_own_port(PlannedGateway& gateway, std::uint16_t port);
+  // Adds `port` to the Gateway's own ports, without a number, if its namespace may have another.
+  void acquire_own_port(PlannedGateway& gateway, std::uint16_t port);
+  bool take_number(std::uint16_t own);
+  // Returns 0 if no number is free.
+  std::uint16_t allocate_number(const PlannedGateway& gateway);
 
   WebPorts web_ports_;
   bool allocates_;
   std::map<std::uint16_t, SharedPort> shared_;
-  std::set<std::uint16_t> own_;
-  std::map<std::string, std::size_t> own_by_namespace_;
+  std::set<std::uint16_t> own_;  // numbers that are recorded, allocated or reserved
+  Shares own_shares_;            // by namespace
+  std::vector<Shares::Lease> leases_;
+  // The Gateways and ports that each namespace has leases for. The last one is lost first.
+  std::map<std::string, std::vector<std::pair<PlannedGateway*, std::uint16_t>>> holders_;
 };
 
 }  // namespace skiff::ingress

@@ -105,6 +105,7 @@ class GatewayController final : public controllers::LoopController {
   Task<void> check_certificates(const GatewayInputs* inputs);
   Task<void> check_ca_bundles(const GatewayInputs* inputs);
   Task<GatewayResults> evaluate(GatewayInputs inputs);
+  void report_lacking_ports(const GatewayInputs& inputs, const GatewayResults& results);
   std::vector<std::string> node_addresses_of(const GatewayResult& result) const;
   Task<Result<void>> sync_gateway(Ptr<gatewayv1::Gateway> gateway, GatewayResult result,
                                   Outcome* outcome);
@@ -135,6 +136,7 @@ class GatewayController final : public controllers::LoopController {
   std::set<NamespacedName> ca_references_;
   std::map<NamespacedName, std::string> ca_errors_;
   CaBundles ca_bundles_;
+  std::set<std::string> lacking_ports_;  // the UIDs of the Gateways that have had the Event
 };
 
 Task<bool> GatewayController::is_served(client::Ref ref) const {
@@ -244,6 +246,21 @@ Task<GatewayResults> GatewayController::evaluate(GatewayInputs inputs) {
   inputs.allocates_ports = true;
   GatewayPlan plan = co_await plan_gateways(std::move(inputs), web_ports_);
   co_return std::move(plan.results);
+}
+
+void GatewayController::report_lacking_ports(const GatewayInputs& inputs,
+                                             const GatewayResults& results) {
+  const std::set<std::string> reported = std::exchange(lacking_ports_, {});
+  for (const auto& gateway : inputs.gateways) {
+    const auto found = results.gateways.find(gateway->key());
+    if (found == results.gateways.end() || !found->second.lacks_own_ports) continue;
+    lacking_ports_.insert(gateway->uid());
+    if (reported.contains(gateway->uid())) continue;
+    context_.events->event(*gateway, "Warning", "TooManyPorts",
+                           "The ports for the Services of Gateways are all taken, and this "
+                           "namespace is among those with the most. The Gateway's Service does "
+                           "not lead to all of its listeners.");
+  }
 }
 
 std::vector<std::string> GatewayController::node_addresses_of(const GatewayResult& result) const {
@@ -382,6 +399,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   co_await informers_.wait_for_optional_kinds(context_.env, context_.client);
   const GatewayInputs inputs = informers_.inputs();
   const GatewayResults results = co_await evaluate(inputs);
+  report_lacking_ports(inputs, results);
   co_await sync_listener_owners(&inputs, &results, &outcome);
   co_await sync_routes(&inputs, &results, &outcome);
   co_await sync_policies(&inputs, &results, &outcome);

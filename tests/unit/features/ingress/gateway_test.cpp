@@ -184,7 +184,7 @@ TEST_CASE("a Gateway keeps its own port, which no other can listen on") {
   CHECK(c.served(own, "any", "/").empty());
 }
 
-TEST_CASE("a namespace gets many ports for its Gateways, and leaves as many for the others") {
+TEST_CASE("a namespace may have all ports for its Gateways until a smaller one needs some") {
   GatewayCluster c;
   std::string listeners;
   for (int i = 0; i < 64; ++i)
@@ -194,14 +194,36 @@ TEST_CASE("a namespace gets many ports for its Gateways, and leaves as many for 
     c.inputs.gateways.push_back(gateway_object<gatewayv1::Gateway>(
         "Gateway", "a", fmt::format("g{}", i), "gatewayClassName: skiff, " + spec));
   }
+  const auto ports_of = [&](const std::string& ns) {
+    std::set<std::uint16_t> numbers;
+    for (const auto& [key, result] : c.results.gateways) {
+      for (const auto& [port, own] : result.own_ports) {
+        if (key.ns == ns) CHECK(numbers.insert(own).second);
+      }
+    }
+    return numbers;
+  };
+  const auto lacks_ports = [&](const char* name) {
+    return c.results.gateways.at({"a", name}).lacks_own_ports;
+  };
+  c.sync();
+  CHECK(ports_of("a").size() == 2000);
+  CHECK((!lacks_ports("g30") && lacks_ports("g31")));
+
+  // The newest Gateways lose theirs, which are reused only when they are no longer recorded.
   c.gateway("b", spec);
   c.sync();
-  std::size_t ports = 0;
-  for (const auto& [key, result] : c.results.gateways)
-    ports += key.ns == "a" ? result.own_ports.size() : 0;
-  CHECK(ports > 900);
-  CHECK(ports <= 1000);
-  CHECK(c.result("b").own_ports.size() == 64);
+  const std::set<std::uint16_t> kept = ports_of("a");
+  CHECK(kept.size() == 2000 - 64);
+  CHECK((!lacks_ports("g29") && lacks_ports("g30")));
+  CHECK(ports_of("b").empty());
+  for (int i = 0; i < 2; ++i) {
+    c.sync();
+    CHECK(ports_of("a") == kept);
+    CHECK(ports_of("b").size() == 64);
+    CHECK(!c.result("b").lacks_own_ports);
+    CHECK(c.node.results.gateways.at({"b", "g"}).own_ports == c.result("b").own_ports);
+  }
 }
 
 TEST_CASE("a request matches only the routes of the most specific listener") {
