@@ -75,19 +75,11 @@ void check_ingress(const Subject& s) {
     s.errors.invalid("spec", spec.json(), "either `defaultBackend` or `rules` must be specified");
   if (spec.has_default_backend())
     validate_backend(s.errors, "spec.defaultBackend", spec.default_backend());
-  std::size_t path_count = 0;
   for (const auto& [here, rule] : elements("spec.rules", spec.rules())) {
-    path_count += rule.http().paths().size();
     validate_host(s.errors, child(here, "host"), rule.host());
     for (const auto& [path, entry] : elements(here, "http.paths", rule.http().paths()))
       validate_ingress_path(s.errors, path, entry);
   }
-  // Each path's route has a copy of it, on every node.
-  constexpr const char* kRewriteTarget = "nginx.ingress.kubernetes.io/rewrite-target";
-  constexpr std::size_t kMaxRewriteBytes = 4U << 20U;
-  const auto annotations = ingress.annotations();
-  if (path_count * annotations[kRewriteTarget].size() > kMaxRewriteBytes)
-    s.errors.too_long(key("metadata.annotations", kRewriteTarget), kMaxRewriteBytes / path_count);
   for (const auto& [here, tls] : elements("spec.tls", spec.tls())) {
     for (const auto& [path, host] : elements(here, "hosts", tls.hosts()))
       check_text(s.errors, path, host, host_pattern_errors);
@@ -98,6 +90,7 @@ void check_ingress(const Subject& s) {
   check_text(s.errors, "spec.ingressClassName", spec.ingress_class_name(),
              dns1123_subdomain_errors);
   constexpr const char* kClass = "kubernetes.io/ingress.class";
+  const auto annotations = ingress.annotations();
   if (!s.old && annotations.contains(kClass) && annotations[kClass] != spec.ingress_class_name())
     s.errors.invalid("annotations.kubernetes.io/ingress.class", annotations[kClass],
                      "must match `ingressClassName` when both are specified");

@@ -11,7 +11,6 @@ namespace skiff::ingress::nginx {
 namespace {
 
 constexpr std::uint64_t kDefaultMaxBodyBytes = 1024 * 1024;
-constexpr std::size_t kMaxRegexPaths = 1000;
 constexpr std::size_t kMaxParsingCost = 32 * 1024, kMaxCost = 4 * kMaxParsingCost;
 
 bool has_nginx_prefix(const api::Member& annotation) {
@@ -37,7 +36,7 @@ api::RegexVerdict check_path_pattern(std::string_view pattern) {
 
 void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& settings) {
   const char* regex_cause = settings.use_regex ? "use-regex" : "rewrite-target";
-  std::size_t regex_paths = 0, cost = 0;
+  std::size_t cost = 0;
   bool any_host = spec.rules().empty(), wildcard = false;
   for (const auto rule : spec.rules()) {
     any_host = any_host || rule.host().empty();
@@ -45,10 +44,7 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
     for (const auto path : rule.http().paths()) {
       if (!settings.is_regex(path.path()) || path.path_type() == networkingv1::PathType::kExact)
         continue;
-      if (++regex_paths > kMaxRegexPaths) {
-        in.reject(regex_cause, fmt::format("allows at most {} paths", kMaxRegexPaths));
-      } else if (cost > api::kMaxRegexCost ||
-                 (cost += pattern_cost(path.path())) > api::kMaxRegexCost) {
+      if (cost > api::kMaxRegexCost || (cost += pattern_cost(path.path())) > api::kMaxRegexCost) {
         in.reject(regex_cause, "has paths that are too expensive to compile");
       } else if (!is_valid_pattern(path.path())) {
         in.reject(regex_cause, "requires paths in RE2 syntax without Unicode classes, unlike " +

@@ -72,6 +72,23 @@ spec:
   CHECK(routes[0].rewrite_template == "/$2");
 }
 
+TEST_CASE("only the budget of the namespace limits the paths of an Ingress with a rewrite-target") {
+  const auto plan_with = [](std::size_t target_bytes) {
+    std::string paths;
+    for (int i = 0; i < 1200; ++i)
+      paths += fmt::format("{{path: /p{}, backend: {{service: {{name: a}}}}}},", i);
+    return planned({object("{metadata: {name: web, namespace: default, annotations: "
+                           "{nginx.ingress.kubernetes.io/rewrite-target: /" +
+                           std::string(target_bytes, 'a') + "}}, spec: {rules: [{http: {paths: [" +
+                           paths + "]}}]}}")},
+                   {});
+  };
+  const IngressPlan small = plan_with(1);
+  CHECK(small.routes.size() >= 1200);
+  CHECK(std::ranges::none_of(small.routes, &Route::refused));
+  CHECK(plan_with(4000).dropped.size() == 1);
+}
+
 TEST_CASE("a backend pool contains the usable endpoints") {
   const auto service =
       object<corev1::Service>("spec: {ports: [{name: http, port: 80}, {name: admin, port: 81}]}");
