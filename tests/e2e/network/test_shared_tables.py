@@ -169,6 +169,7 @@ def test_mirrored_requests(api, held):
         request("hostile")
     request("quiet", "/copied")
     wait_for("another namespace's copy", lambda: any(b"/copied" in start for _, start in held))
+    api.in_namespace("hostile").wait_event("web", "TooManyMirroredRequests")
 
 
 def test_upgraded_connections(api, connect):
@@ -185,3 +186,4 @@ def test_upgraded_connections(api, connect):
         tunnel("hostile-tunnel")
     wait_for("another namespace's tunnel", lambda: tunnel("quiet-tunnel"), 30)  # sooner than idle tunnels end
     assert oldest.recv(1) == b"", "no slot was freed for it"
+    api.in_namespace("hostile").wait_event("hostile-tunnel", "TooManyConnections")

@@ -163,6 +163,11 @@ void json_fields(api::JsonFields& f, ConfigFrame& frame) {
   f.omit_empty("log", frame.log);
 }
 
+void json_fields(api::JsonFields& f, ShortageReport& report) {
+  f("route", report.route);
+  f("reason", report.reason);
+}
+
 void json_fields(api::JsonFields& f, ListenOptions& options) {
   f("port", options.port);
   f("tls", options.tls);

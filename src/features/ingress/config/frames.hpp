@@ -33,4 +33,14 @@ struct ListenOptions {
 };
 void json_fields(api::JsonFields& f, ListenOptions& options);
 
+inline constexpr const char* kTooManyConnections = "TooManyConnections";
+inline constexpr const char* kTooManyMirroredRequests = "TooManyMirroredRequests";
+
+// From the proxy: a route was refused an entry of a shared table, or has lost one.
+struct ShortageReport {
+  std::string route;   // Route::name
+  std::string reason;  // one of the above
+};
+void json_fields(api::JsonFields& f, ShortageReport& report);
+
 }  // namespace skiff::ingress

@@ -66,15 +66,15 @@ ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFa
       ingresses_(informers),
       classes_(informers),
       pools_(env, informers, std::move(cluster_domain), on_change_),
-      secrets_(env, client, client::resources::kSecrets, [this] { mark_credentials_stale(); }),
-      config_maps_(env, client, client::resources::kConfigMaps,
+      events_(env, client, "ingress-proxy"),
+      secrets_(env, client, events_, client::resources::kSecrets,
+               [this] { mark_credentials_stale(); }),
+      config_maps_(env, client, events_, client::resources::kConfigMaps,
                    [this] { mark_credentials_stale(); }),
-      gateways_(env, client, informers,
-                [this] {
-                  routes_stale_ = true;
-                  on_change_();
-                }),
-      events_(env, client, "ingress-proxy") {
+      gateways_(env, client, informers, [this] {
+        routes_stale_ = true;
+        on_change_();
+      }) {
   const auto mark_routes_stale = [this](const auto& before, const auto& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
@@ -190,6 +190,27 @@ void ConfigTracker::report_dropped(networkingv1::Ingress ingress) {
   events_.event(ingress, "Warning", "TrafficRefused",
                 "skiff's ingress proxy refuses this traffic because the namespace's Ingresses are "
                 "too large, or this one is quarantined");
+}
+
+void ConfigTracker::report_shortage(const api::Value& document) {
+  const auto report = api::decode_record<ShortageReport>(document);
+  if (!report) return;
+  const auto parts = split(report->route, '/');
+  if (parts.size() != 3) return;
+  const NamespacedName key{std::string(parts[1]), std::string(parts[2])};
+  const api::ObjectPtr object = parts[0] == "ingress"
+                                    ? ingresses_.get(key).object()
+                                    : gateways_.find_route(parts[0], key).object();
+  if (!object) return;
+  if (report->reason == kTooManyConnections) {
+    events_.event(*object, "Warning", kTooManyConnections,
+                  "The ingress proxy is short of room for upgraded and TLS connections, and this "
+                  "namespace is among those with the most. Some of them may be closed.");
+  } else if (report->reason == kTooManyMirroredRequests) {
+    events_.event(*object, "Warning", kTooManyMirroredRequests,
+                  "The ingress proxy is short of room for mirrored requests, and this namespace is "
+                  "among those with the most in progress. Some of them are dropped.");
+  }
 }
 
 void ConfigTracker::log_oversized(const std::string& object) {

@@ -48,6 +48,8 @@ class ConfigTracker {
   Task<Result<void>> send_changes(std::function<Task<Result<void>>(ConfigFrame)> send);
   // Makes the next send_changes() send everything, for a restarted proxy.
   void forget_sent();
+  // Records the Event for a ShortageReport of the proxy, which is not trusted.
+  void report_shortage(const api::Value& document);
 
  private:
   bool is_complete() const;
@@ -74,9 +76,9 @@ class ConfigTracker {
   client::TypedInformer<networkingv1::Ingress> ingresses_;
   client::TypedInformer<networkingv1::IngressClass> classes_;
   PoolTracker pools_;
+  client::EventRecorder events_;
   ObjectWatcher secrets_, config_maps_;
   GatewayWatcher gateways_;
-  client::EventRecorder events_;
   ServerIdentity default_identity_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;

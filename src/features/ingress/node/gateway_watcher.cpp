@@ -73,6 +73,14 @@ Task<void> GatewayWatcher::wait_synced() {
   while (!synced()) co_await object_changed_.wait();
 }
 
+Ptr<GatewayRoute> GatewayWatcher::find_route(std::string_view kind,
+                                             const NamespacedName& key) const {
+  const auto& routes = kind == "grpcroute"  ? informers_.grpc_routes
+                       : kind == "tlsroute" ? informers_.tls_routes
+                                            : informers_.http_routes;
+  return routes.get(key);
+}
+
 Task<GatewayPlan> GatewayWatcher::plan(WebPorts web_ports) const {
   // An invalid certificate is replaced by the default one and reported in the listener's status.
   const bool is_complete = ready_;

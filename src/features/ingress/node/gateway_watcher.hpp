@@ -23,6 +23,8 @@ class GatewayWatcher {
   // Whether an API server answers a request for Gateways, if only to say that there is no CRD.
   Task<bool> is_reachable();
   Task<GatewayPlan> plan(WebPorts web_ports) const;
+  // `kind` is in lower case, as in route_name(). Null if there is none.
+  Ptr<GatewayRoute> find_route(std::string_view kind, const NamespacedName& key) const;
 
  private:
   Task<Result<client::List>> list_one();

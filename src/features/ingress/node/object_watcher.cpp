@@ -17,10 +17,11 @@ bool is_same_version(const api::ObjectPtr& a, const api::ObjectPtr& b) {
 
 }  // namespace
 
-ObjectWatcher::ObjectWatcher(Env env, client::Client& client, client::Ref resource,
-                             std::function<void()> changed)
+ObjectWatcher::ObjectWatcher(Env env, client::Client& client, client::EventRecorder& events,
+                             client::Ref resource, std::function<void()> changed)
     : env_(env),
       client_(client),
+      events_(events),
       resource_(std::move(resource)),
       changed_(std::move(changed)),
       watches_(kMaxWatchedObjects, Shares::WhenLargest::refuse, "watches"),
@@ -78,6 +79,7 @@ Task<void> ObjectWatcher::poll() {
 Task<void> ObjectWatcher::read_unwatched(bool only_unknown) {
   std::size_t failures = 0;
   Error last_error;
+  std::set<std::string> reported;  // namespaces, which may have thousands of such objects
   for (auto it = tracked_.begin(); it != tracked_.end();) {
     if (it->second.lease || (only_unknown && it->second.object)) {
       ++it;
@@ -90,6 +92,12 @@ Task<void> ObjectWatcher::read_unwatched(bool only_unknown) {
       last_error = read.error();
     } else if (it = tracked_.find(key); it != tracked_.end() && !it->second.lease) {
       record(it->second, read ? *read : nullptr);
+      if (read && reported.insert(key.ns).second) {
+        events_.event(**read, "Warning", "TooManyWatches",
+                      "The ingress proxy is short of watches, and this namespace is among those "
+                      "with the most. Changes of this object, and possibly of others in the "
+                      "namespace, take up to a minute to reach it.");
+      }
     }
     co_await yield();  // the read need not suspend
     it = tracked_.upper_bound(key);

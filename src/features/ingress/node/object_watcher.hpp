@@ -1,5 +1,6 @@
 // Watches individual Secrets or ConfigMaps by name, because a node may read only those it needs.
-// Namespaces share a bounded number of watches; objects without one are read once a minute.
+// Namespaces share a bounded number of watches; objects without one are read once a minute,
+// and one of each namespace gets an Event.
 #pragma once
 
 #include <functional>
@@ -7,6 +8,7 @@
 #include <set>
 
 #include "skiff/api/client/informer.hpp"
+#include "skiff/api/client/reconcile.hpp"
 #include "skiff/features/ingress/api_types.hpp"
 #include "skiff/lib/base/shares.hpp"
 
@@ -15,8 +17,8 @@ namespace skiff::ingress {
 class ObjectWatcher {
  public:
   // `changed` is called when one of the objects is created, updated or deleted.
-  ObjectWatcher(Env env, client::Client& client, client::Ref resource,
-                std::function<void()> changed);
+  ObjectWatcher(Env env, client::Client& client, client::EventRecorder& events,
+                client::Ref resource, std::function<void()> changed);
 
   // Sets the objects to watch. `group` is the same in all calls, and this object outlives its
   // tasks.
@@ -40,6 +42,7 @@ class ObjectWatcher {
 
   Env env_;
   client::Client& client_;
+  client::EventRecorder& events_;
   client::Ref resource_;
   std::function<void()> changed_;
   Shares watches_;

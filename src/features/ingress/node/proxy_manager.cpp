@@ -57,7 +57,8 @@ struct ProxyManager final : controllers::Controller {
         wakeup(env.executor),
         config(env, client, informers, {options.http_port, options.https_port},
                options.cluster_domain, [this] { wakeup.notify_all(); }),
-        process(env, {options.host, kProxyCommand, [this] { request_restart(); }, nullptr}) {
+        process(env, {options.host, kProxyCommand, [this] { request_restart(); },
+                      [this](const api::Value& report) { config.report_shortage(report); }}) {
     if (options.node_name.empty()) return;
     publisher.emplace(env, client, informers, options.node_name);
     publisher->on_new_user([this] {

@@ -113,11 +113,11 @@ struct Forwarder::RequestState : RouteMatch {
 };
 
 Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching,
-                     std::size_t tunnels)
+                     std::size_t tunnels, const serving::Report& report)
     : env_(env),
       group_(group),
-      tunnel_slots_(tunnels, Shares::WhenLargest::refuse),
-      mirror_slots_(kMaxMirrored, Shares::WhenLargest::refuse),
+      tunnel_slots_(env, tunnels, kTooManyConnections, report),
+      mirror_slots_(env, kMaxMirrored, kTooManyMirroredRequests, report),
       transports_(env, group),
       backends_(env),
       policies_(env),
@@ -261,20 +261,21 @@ void Forwarder::mirror(const RequestState& state) {
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
     const NamedTlsPtr tls = gateway_tls_.find(m.tls);
     if (!endpoint || (!tls && !m.tls.empty())) continue;
-    Shares::Lease lease = mirror_slots_.acquire(state.route->ns());
+    Shares::Lease lease = mirror_slots_.acquire(*state.route);
     if (!lease) continue;
     http::ClientRequest request = request_for(state, *endpoint, tls || endpoint->tls);
     request.body = state.request.body;
     TransportPtr transport =
         tls ? transports_.get(*tls) : transports_.get(nullptr, *endpoint, endpoint->tls);
-    group_.spawn("copy of a request",
-                 send_mirror(std::move(transport), std::move(request), std::move(lease)));
+    group_.spawn("copy of a request", send_mirror(std::move(transport), std::move(request),
+                                                  std::move(lease), state.route->name));
   }
 }
 
 Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest request,
-                                  Shares::Lease lease) {
-  (void)co_await race_for(transport->http1.request(std::move(request)), lease.revoked());
+                                  Shares::Lease lease, std::string route) {
+  (void)co_await race_for(transport->http1.request(std::move(request)),
+                          mirror_slots_.wait_lost(&lease, std::move(route)));
 }
 
 http::ClientRequest Forwarder::request_for(const RequestState& state, const Endpoint& endpoint,
@@ -467,12 +468,12 @@ Task<void> Forwarder::proxy_upgrade(RequestState* state, http::ResponseStream* r
   // The backend accepted this client, and the connection carries no further requests. Within the
   // budget, idle tunnels would be the first to be evicted.
   Shares::Lease slot;
-  if (fits_tunnel_slot(state->request)) slot = tunnel_slots_.acquire(state->route->ns());
+  if (fits_tunnel_slot(state->request)) slot = tunnel_slots_.acquire(*state->route);
   const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   Task<void> relaying = http::join(env_.clock, *client, backend.get());
   if (slot) {
     state->exchange->mark_authenticated();
-    relaying = race(std::move(relaying), slot.revoked());
+    relaying = race(std::move(relaying), tunnel_slots_.wait_lost(&slot, state->route->name));
   }
   co_await std::move(relaying);
 }

@@ -8,6 +8,7 @@
 #include "policy/gateway_tls.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/response_timeouts.hpp"
+#include "proxy/route_slots.hpp"
 #include "routing/backends.hpp"
 #include "routing/routing.hpp"
 #include "skiff/lib/base/shares.hpp"
@@ -21,7 +22,7 @@ class Forwarder final : public http::BodyHandler, public http::TlsRouter {
   // upgraded connections are exempted from the server's memory budget. Password hashes run on
   // `hashing`, and regular expressions on `matching`.
   Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching,
-            std::size_t tunnels);
+            std::size_t tunnels, const serving::Report& report);
 
   Routing& routing() noexcept { return routing_; }
   Backends& backends() noexcept { return backends_; }
@@ -49,7 +50,8 @@ class Forwarder final : public http::BodyHandler, public http::TlsRouter {
   Verdict choose_destination(RequestState& state);
   Task<void> try_endpoints(RequestState* state);
   void mirror(const RequestState& state);
-  Task<void> send_mirror(TransportPtr transport, http::ClientRequest request, Shares::Lease lease);
+  Task<void> send_mirror(TransportPtr transport, http::ClientRequest request, Shares::Lease lease,
+                         std::string route);
   http::ClientRequest request_for(const RequestState& state, const Endpoint& endpoint,
                                   bool tls) const;
   Task<void> send_request(RequestState* state, EndpointPtr endpoint);
@@ -66,8 +68,8 @@ class Forwarder final : public http::BodyHandler, public http::TlsRouter {
 
   Env env_;
   TaskGroup& group_;
-  Shares tunnel_slots_;  // by the namespace of the route
-  Shares mirror_slots_;  // mirrored requests in flight; the same
+  RouteSlots tunnel_slots_;
+  RouteSlots mirror_slots_;  // mirrored requests in flight
   Transports transports_;
   Backends backends_;
   Policies policies_;

@@ -23,12 +23,12 @@ constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 class Proxy final : public serving::Service {
  public:
   Proxy(Env env, BlockingPool& hashing, BlockingPool& matching, BlockingPool& logging,
-        std::size_t tunnels)
+        std::size_t tunnels, const serving::Report& report)
       : logging_(logging),
         env_(env),
         tasks_(env_.executor),
         draining_(env_.executor),
-        forwarder_(env_, tasks_, hashing, matching, tunnels) {}
+        forwarder_(env_, tasks_, hashing, matching, tunnels, report) {}
 
   void start(TaskGroup& group) override {
     group.spawn("access log", forwarder_.log().run());
@@ -186,8 +186,8 @@ int proxy_main() {
     start_thread(matching);
     start_thread(logging);
   };
-  const auto make = [&](Env env, const serving::Report&) {
-    return std::make_unique<Proxy>(env, *hashing, *matching, *logging, tunnels);
+  const auto make = [&](Env env, const serving::Report& report) {
+    return std::make_unique<Proxy>(env, *hashing, *matching, *logging, tunnels, report);
   };
   return serving::run({sys::kIngressProxyUid, start_threads, make});
 }

@@ -82,11 +82,11 @@ Task<void> Forwarder::relay_to_pool(const http::RawConnection* connection, const
       continue;
     }
     entry->status = 200;
-    Shares::Lease slot = tunnel_slots_.acquire(route->ns());
+    Shares::Lease slot = tunnel_slots_.acquire(*route);
     Task<void> relaying = http::join(env_.clock, connection->bytes, backend->get());
     if (slot) {
       connection->mark_authenticated();
-      relaying = race(std::move(relaying), slot.revoked());
+      relaying = race(std::move(relaying), tunnel_slots_.wait_lost(&slot, route->name));
     }
     co_await std::move(relaying);
     co_return;

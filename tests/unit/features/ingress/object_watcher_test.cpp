@@ -13,8 +13,10 @@ using client::resources::kSecrets;
 TEST_CASE("the number of watches does not grow with the Secrets that Ingresses name") {
   test::Loop loop;
   test::FakeClient server(loop.env);
-  ingress::ObjectWatcher watcher(loop.env, server, kSecrets, [] {});
+  client::EventRecorder events(loop.env, server, "ingress-proxy");
+  ingress::ObjectWatcher watcher(loop.env, server, events, kSecrets, [] {});
   test::Tasks tasks(loop);
+  events.start(tasks.group);
   const auto create = [&](const api::NamespacedName& key) {
     const api::Value secret = *api::parse_yaml("metadata: {name: " + key.name + "}");
     REQUIRE(server.create_now(kSecrets.in(key.ns), secret).has_value());
@@ -40,6 +42,11 @@ TEST_CASE("the number of watches does not grow with the Secrets that Ingresses n
   CHECK(watcher.get(other, nullptr) != nullptr);
   loop.run(1min);
   CHECK(watcher.get(late, nullptr) != nullptr);
+
+  const auto recorded = server.all(client::resources::kEvents);
+  REQUIRE(recorded.size() == 1);
+  CHECK((*recorded[0])["reason"].as_string() == "TooManyWatches");
+  CHECK((*recorded[0])["involvedObject"]["name"].as_string() == early.name);
 
   watcher.track({late}, tasks.group);
   loop.run(1s);
