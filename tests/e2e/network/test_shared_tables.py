@@ -10,6 +10,7 @@ import pytest
 
 from common import wait_equal, wait_for
 from ingress_fixtures import gateway, ingress, request, route, serve, service, status
+from manifests import manifest
 from memory_cgroup import limit_memory
 from networks import add_local_addresses, dns_query, exchange, override_file
 from nodes import Server
@@ -187,3 +188,25 @@ def test_upgraded_connections(api, connect):
     wait_for("another namespace's tunnel", lambda: tunnel("quiet-tunnel"), 30)  # sooner than idle tunnels end
     assert oldest.recv(1) == b"", "no slot was freed for it"
     api.in_namespace("hostile").wait_event("hostile-tunnel", "TooManyConnections")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_gateway_ports(api):
+    def wide(name):
+        # Without their certificate, the listeners have ports that the node does not open.
+        tls = {"certificateRefs": [{"name": "absent"}]}
+        listeners = [{"name": f"l{i}", "port": 8000 + i, "protocol": "HTTPS", "tls": tls} for i in range(50)]
+        spec = {"gatewayClassName": "skiff", "infrastructure": {"labels": {"a": "b"}}, "listeners": listeners}
+        return manifest("Gateway", name, "gateway.networking.k8s.io/v1", spec=spec)
+
+    def has_ports(one):
+        return str(one.get("status")).count("skiff.io/OwnPort") == 50
+
+    hostile, quiet = api.in_namespace("hostile"), api.in_namespace("quiet")
+    api.wait("gatewayclass", "skiff", lambda one: "TLSRoute" in str(one))
+    hostile.create(*(wide(f"g{i:02}") for i in range(40)))
+    hostile.wait_list("gateway", lambda all_: sum(map(has_ports, all_)) == 40, seconds=120)
+    quiet.create(wide("g"))
+    hostile.wait_event("g39", "TooManyPorts", seconds=120)
+    quiet.wait("gateway", "g", has_ports, seconds=120)
