@@ -51,7 +51,8 @@ class Server {
     const pki::KeyPair pair = ca.issue(loop_.clock, loop_.random, {{"server"}}).value();
     TlsServerOptions options;
     options.identity = {pair.certificate_pem, pair.key_pem};
-    options.by_name = {{"shop.example", options.identity}, {"*.example", options.identity}};
+    const auto named = std::make_shared<const TlsIdentity>(options.identity);
+    options.by_name = {{"shop.example", named}, {"*.example", named}};
     options.request_certificate_for = {{"*.example", ca.certificate().to_pem()}};
     context_ = TlsContext::for_server(options).value();
     for (const std::string_view seed : fuzz_seeds()) {

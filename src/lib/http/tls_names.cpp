@@ -55,11 +55,15 @@ Result<void> check_identity(const TlsIdentity& identity) {
 }
 
 Result<void> TlsContext::add_names(const TlsServerOptions& options) {
+  std::map<const TlsIdentity*, std::shared_ptr<const TlsContext>> contexts;
   for (const auto& [name, identity] : options.by_name) {
-    auto context =
-        for_server(TlsServerOptions{.identity = identity, .client_ca_pem = options.client_ca_pem});
-    if (!context) return annotate(context.error(), name);
-    by_name_.emplace(name, std::move(*context));
+    std::shared_ptr<const TlsContext>& context = contexts[identity.get()];
+    if (!context) {
+      auto created = for_server({.identity = *identity, .client_ca_pem = options.client_ca_pem});
+      if (!created) return annotate(created.error(), name);
+      context = std::move(*created);
+    }
+    by_name_.emplace(name, context);
   }
   for (const auto& [name, ca_pem] : options.request_certificate_for) {
     // The list is only a hint, and must fit into the handshake message.

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <string>
 
 #include "skiff/lib/base/result.hpp"
@@ -22,8 +23,9 @@ Result<void> check_identity(const TlsIdentity& identity);
 struct TlsServerOptions {
   TlsIdentity identity;
   // Additional identities by lower-case SNI name (RFC 6066 section 3): "shop.example", or
-  // "*.shop.example" for names exactly one label below.
-  std::map<std::string, TlsIdentity> by_name;
+  // "*.shop.example" for names exactly one label below. Names with the same pointer share the
+  // parsed identity, which takes tens of kilobytes.
+  std::map<std::string, std::shared_ptr<const TlsIdentity>> by_name;
   // CAs for client certificates; if empty, none is requested. A verified certificate appears as
   // ConnectionInfo::client_certificate. As in kube-apiserver, clients with a missing or untrusted
   // one are accepted as anonymous, and the handler decides what they may do.

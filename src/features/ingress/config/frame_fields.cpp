@@ -151,6 +151,7 @@ void json_fields(api::JsonFields& f, ServerIdentity& identity) {
 void json_fields(api::JsonFields& f, ConfigFrame& frame) {
   f("identities", frame.identities);
   f.omit_empty("certificateRequests", frame.certificate_requests);
+  f("certificateRequestPort", frame.certificate_request_port);
   f.omit_empty("pools", frame.pools);
   f.omit_empty("policies", frame.policies);
   f.omit_empty("tlsSettings", frame.tls_settings);

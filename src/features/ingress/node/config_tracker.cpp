@@ -424,7 +424,9 @@ Task<Result<void>> ConfigTracker::send_changes(
     std::function<Task<Result<void>>(ConfigFrame)> send) {
   std::vector<ConfigFrame> frames, removals;
   if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
-    frames.push_back({.identities = identities_, .certificate_requests = certificate_requests_});
+    frames.push_back({.identities = identities_,
+                      .certificate_requests = certificate_requests_,
+                      .certificate_request_port = web_ports_.https});
     sent_identities_ = identities_;
     sent_certificate_requests_ = certificate_requests_;
   }

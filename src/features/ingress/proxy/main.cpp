@@ -102,6 +102,7 @@ class Proxy final : public serving::Service {
     if (v.identities) {
       identities_ = std::move(*v.identities);
       certificate_requests_ = std::move(v.certificate_requests);
+      certificate_request_port_ = v.certificate_request_port;
       for (auto& [name, listener] : listeners_) {
         http::TlsServerOptions tls = tls_for(listener.at.port);
         // A port without an identity is closed next.
@@ -121,13 +122,19 @@ class Proxy final : public serving::Service {
 
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
-    tls.request_certificate_for = certificate_requests_;
+    if (certificate_request_port_.value_or(port) == port) {
+      tls.request_certificate_for = certificate_requests_;
+    }
+    // A Secret has several entries if its uses are not consecutive.
+    using Pems = std::pair<std::string_view, std::string_view>;
+    std::map<Pems, std::shared_ptr<const http::TlsIdentity>> distinct;
     for (const ServerIdentity& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
-      const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
+      auto& identity = distinct[{i.certificate_pem, i.key_pem}];
+      if (!identity) identity = std::make_shared<http::TlsIdentity>(i.certificate_pem, i.key_pem);
       for (const std::string& name : i.names) {
         if (name.empty()) {
-          tls.identity = identity;
+          tls.identity = *identity;
         } else {
           tls.by_name.emplace(name, identity);
         }
@@ -159,6 +166,7 @@ class Proxy final : public serving::Service {
   HostOwners next_owners_;
   std::vector<ServerIdentity> identities_;
   CertificateRequests certificate_requests_;
+  std::optional<std::uint16_t> certificate_request_port_;
   serving::StaleEntries<Pool> stale_pools_;
   serving::StaleEntries<PolicySource> stale_policies_;
   serving::StaleEntries<TlsSettings> stale_tls_settings_;

@@ -192,8 +192,9 @@ TEST_CASE("the server certificate is selected by SNI") {
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("server"));
   options.tls->identity = issue("anybody.example");
-  options.tls->by_name["shop.example"] = issue("shop.example");
-  options.tls->by_name["*.apps.example"] = issue("*.apps.example");
+  for (const char* name : {"shop.example", "*.apps.example"}) {
+    options.tls->by_name[name] = std::make_shared<const TlsIdentity>(issue(name));
+  }
   TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     const std::map<std::string, bool> rows = {
