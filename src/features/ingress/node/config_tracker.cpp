@@ -159,6 +159,7 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     routes_not_before_ = env_.clock->now() + planning_period(parts);
   }
   if (plans || (credentials_stale_ && env_.clock->now() >= credentials_not_before_)) {
+    co_await check_key_pairs();
     credentials_stale_ = false;
     refresh_identities();
     refresh_policies();
@@ -352,6 +353,16 @@ const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
   log::warn("ingress", "failed to load TLS Secret; listeners use the default certificate instead",
             {{"secret", key.to_string()}, {"error", problem}});
   return nullptr;
+}
+
+// Caches the results for refresh_identities(). Each takes about a millisecond, and thousands of
+// Secrets can arrive at once.
+Task<void> ConfigTracker::check_key_pairs() {
+  YieldCounter checked(8);
+  for (const auto& c : certificates_) {
+    key_pair(c.use.secret);
+    if (checked.add()) co_await yield();
+  }
 }
 
 void ConfigTracker::refresh_identities() {

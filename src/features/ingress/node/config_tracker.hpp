@@ -54,6 +54,7 @@ class ConfigTracker {
  private:
   bool is_complete() const;
   void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
+  Task<void> check_key_pairs();
   void refresh_identities();
   void refresh_policies();
   void refresh_tls_settings();
