@@ -1,6 +1,7 @@
 #include "config/gateway_plan.hpp"
 
 #include <algorithm>
+#include <ranges>
 
 #include "config/gateway_ports.hpp"
 #include "config/namespace_budget.hpp"
@@ -25,8 +26,22 @@ std::size_t size_per_host(GatewayRoute route) {
     bytes += rule.matches().json().footprint() / 2 +
              std::max<std::size_t>(rule.matches().size(), 1) * bytes_per_match;
   }
+  return std::max(bytes, kRouteBytes);  // a route may have no rules
+}
+
+// About the memory of the listeners of a Gateway or ListenerSet, with their conditions.
+std::size_t size_of_listeners(ListenerOwner owner) {
+  constexpr std::size_t kListenerBytes = 2048;
+  std::size_t bytes = 0;
+  for (const auto listener : owner.spec().listeners()) {
+    bytes += kListenerBytes + listener.tls().certificate_refs().size() * kRouteBytes;
+  }
   return bytes;
 }
+
+constexpr const char* kTooManyListeners = "The namespace has too many listeners";
+constexpr const char* kTooManyCombinations =
+    "The namespace has too many combinations of listeners, hostnames and matches";
 
 struct MatchPatterns {
   std::size_t rule = 0, match = 0;  // indexes
@@ -63,12 +78,13 @@ std::vector<gatewayv1::BackendObjectReference> backends_of_route(GatewayRoute ro
   return out;
 }
 
-std::vector<std::string> hosts_on_listener(const PlannedListener& l, GatewayRoute route) {
+std::vector<std::string_view> hosts_on_listener(const PlannedListener& l, GatewayRoute route) {
+  const std::string_view listener = l.host();
   const auto own = route.spec().hostnames();
-  if (own.empty()) return {l.host()};
-  std::vector<std::string> hosts;
+  if (own.empty()) return {listener};
+  std::vector<std::string_view> hosts;
   for (const auto& host : own) {
-    if (auto common = common_host(l.host(), host)) hosts.push_back(std::move(*common));
+    if (const auto common = common_host(listener, host)) hosts.push_back(*common);
   }
   return hosts;
 }
@@ -160,7 +176,12 @@ class Planner {
     if (gateway.deleting() || builtin == inputs_.classes.end()) return;
     PlannedGateway& planned = gateways_.emplace_back(gateway, **builtin, references_);
     gateways_by_key_[gateway.key()] = &planned;
-    gateway_listeners_[gateway.key()] = planned.add_listeners(gateway, references_);
+    Listeners& listeners = gateway_listeners_[gateway.key()];
+    if (listener_budget_.take(gateway.ns(), size_of_listeners(gateway))) {
+      listeners = planned.add_listeners(gateway, references_);
+    } else {
+      planned.rejection = Condition{"Accepted", false, "ListenersNotValid", kTooManyListeners};
+    }
   }
 
   void add_listener_set(gatewayv1::ListenerSet set) {
@@ -181,14 +202,35 @@ class Planner {
     } else if (gateway.rejection) {
       rejected[set.key()] =
           rejected_listener_set("ParentNotAccepted", "The Gateway is not served; see its status");
+    } else if (!listener_budget_.take(set.ns(), size_of_listeners(ListenerOwner(set.json())))) {
+      rejected[set.key()] = rejected_listener_set("ListenersNotValid", kTooManyListeners);
     } else {
       listeners = gateway.add_listeners(ListenerOwner(set.json()), references_);
     }
   }
 
-  void claim_host(api::ObjectView object, const PlannedListener& l, const std::string& host) {
-    if (l.shared_port != web_ports_.http && l.shared_port != web_ports_.https) return;
-    claimed_[&object.json()][l.gateway->object.ns()].insert(host);
+  bool has_host_owners(const PlannedListener& l) const {
+    return l.shared_port == web_ports_.http || l.shared_port == web_ports_.https;
+  }
+
+  // Claims all of the route's hostnames that its listeners serve, or else none.
+  bool claim_hosts(GatewayRoute route, const Listeners& attachments) {
+    std::map<std::string_view, std::vector<std::string_view>> listeners;  // by Gateway namespace
+    for (const PlannedListener* l : attachments) {
+      if (has_host_owners(*l)) listeners[l->gateway->object.ns()].push_back(l->host());
+    }
+    std::vector<std::pair<std::string_view, std::string_view>> claims;  // Gateway namespace, host
+    for (const auto& [gateway_ns, patterns] : listeners) {
+      for (const std::string_view host : route.spec().hostnames()) {
+        const auto covers = [&](std::string_view l) { return common_host(l, host) == host; };
+        if (std::ranges::any_of(patterns, covers)) claims.emplace_back(gateway_ns, host);
+      }
+    }
+    if (!host_budget_.take(route.ns(), size_of_hosts(std::views::values(claims)))) return false;
+    for (const auto& [gateway_ns, host] : claims) {
+      claimed_[&route.json()][std::string(gateway_ns)].emplace(host);
+    }
+    return true;
   }
 
   template <class T>
@@ -204,10 +246,12 @@ class Planner {
   void record_dropped(GatewayRoute route) {
     if (!unsupported_in_route(route).refuses()) return;
     std::set<std::string>& hosts = dropped_hosts_[route.ns()];
-    for (const auto& host : route.spec().hostnames()) {
-      hosts.insert(host.starts_with('*') ? "" : host);
+    const auto own = route.spec().hostnames();
+    if (own.empty() || !host_budget_.take(route.ns(), size_of_hosts(own))) {
+      hosts.insert("");
+      return;
     }
-    if (route.spec().hostnames().empty()) hosts.insert("");
+    for (const auto& host : own) hosts.insert(host.starts_with('*') ? "" : host);
   }
 
   void refuse_beside_dropped_routes() {
@@ -220,7 +264,7 @@ class Planner {
   }
 
   void open_listener(const PlannedListener& l) {
-    claim_host(l.owner, l, l.host());
+    if (has_host_owners(l)) claimed_[&l.owner.json()][l.gateway->object.ns()].insert(l.host());
     for (const std::uint16_t port : ports_of_listener(l)) {
       plan_.ports.emplace(port, l.tls);
       plan_.listeners.emplace_back(l.settings).port = port;
@@ -256,11 +300,9 @@ class Planner {
     plan_.results.backend_policies = references_.policy_results();
   }
 
-  // The listeners that a route is attached to, each once, with the hosts that it serves there.
-  using Attachments = std::vector<std::pair<PlannedListener*, std::vector<std::string>>>;
-
   struct AttachedRoute {
-    Attachments attachments;
+    Listeners attachments;  // each once
+    std::size_t hosts = 0;  // that it serves on all of them together
     std::vector<ParentResult> parents;
     std::vector<MatchPatterns> matches;
     std::string rejection;  // why the route is not served
@@ -322,25 +364,17 @@ class Planner {
     for (const auto parent : route.spec().parent_refs()) {
       const Listeners* listeners = listeners_of(parent, route.ns());
       if (listeners == nullptr) continue;
-      out.parents.push_back(
-          {Document(parent), {attach(route, parent, *listeners, out.attachments)}});
+      out.parents.push_back({Document(parent), {attach(route, parent, *listeners, out)}});
     }
     if (out.parents.empty()) return out;
     const Condition refs = evaluate_backends(route, out.attachments);
     for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
     out.omission = unsupported_in_route(route).ignored_message();
-    std::size_t hosts = 0;
-    for (const auto& [listener, names] : out.attachments) {
-      hosts += names.size();
-      for (const std::string& host : names) {
-        if (host != listener->host() || std::ranges::count(route.spec().hostnames(), host) != 0) {
-          claim_host(route, *listener, host);
-        }
-      }
-    }
-    if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
-      out.rejection = "The namespace has too many combinations of listeners, hostnames and matches";
-    } else if (hosts > 0) {
+    if (out.hosts == 0 || !out.rejection.empty()) return out;
+    if (!claim_hosts(route, out.attachments) ||
+        !budget_.take(route.ns(), out.hosts * size_per_host(route))) {
+      out.rejection = kTooManyCombinations;
+    } else {
       out.matches = patterns_of_route(route);
     }
     return out;
@@ -357,14 +391,14 @@ class Planner {
             {"PartiallyInvalid", true, "UnsupportedValue", attached.omission});
       }
     }
-    for (const auto& attachment : attached.attachments) {
-      PlannedListener& l = *attachment.first;
+    for (PlannedListener* attachment : attached.attachments) {
+      PlannedListener& l = *attachment;
       ++l.result.routes;
       if (ports_of_listener(l).empty()) continue;
       const auto resolve = [&](gatewayv1::BackendObjectReference backend) {
         return resolve_backend(route, l, backend);
       };
-      for (Route& created : ingress::routes_of(route, attachment.second, resolve)) {
+      for (Route& created : ingress::routes_of(route, hosts_on_listener(l, route), resolve)) {
         bind_to_listener(created, l);
         plan_.routes.push_back(std::move(created));
       }
@@ -374,7 +408,7 @@ class Planner {
   }
 
   Condition attach(GatewayRoute route, gatewayv1::ParentReference parent,
-                   const Listeners& listeners, Attachments& attachments) const {
+                   const Listeners& listeners, AttachedRoute& out) {
     bool named = false, allowed = false, host_matches = false;
     for (PlannedListener* l : listeners) {
       if ((parent.has_section_name() && parent.section_name() != l->spec.name()) ||
@@ -386,10 +420,7 @@ class Planner {
         l->allows_last_route = l->state != PlannedListener::State::rejected &&
                                std::ranges::count(l->result.kinds, route.kind()) > 0 &&
                                l->route_namespaces.allows(route.ns(), inputs_);
-        std::vector<std::string> hosts;
-        if (l->allows_last_route) hosts = hosts_on_listener(*l, route);
-        l->matches_last_route_host = !hosts.empty();
-        if (l->matches_last_route_host) attachments.emplace_back(l, std::move(hosts));
+        l->matches_last_route_host = l->allows_last_route && attach_hosts(route, *l, out);
       }
       allowed = allowed || l->allows_last_route;
       host_matches = host_matches || l->matches_last_route_host;
@@ -401,6 +432,20 @@ class Planner {
     }
     return {"Accepted", false, "NoMatchingListenerHostname",
             "No listener matches the route's hostnames"};
+  }
+
+  // Returns false if the listener is known to serve none of the route's hosts.
+  bool attach_hosts(GatewayRoute route, PlannedListener& l, AttachedRoute& out) {
+    // Hostnames that match nothing take no memory, but every plan compares them again.
+    constexpr std::size_t kComparisonsPerByte = 8;
+    if (!host_budget_.take(route.ns(), route.spec().hostnames().size() / kComparisonsPerByte)) {
+      out.rejection = kTooManyCombinations;
+      return true;
+    }
+    const std::size_t hosts = hosts_on_listener(l, route).size();
+    if (hosts > 0) out.attachments.push_back(&l);
+    out.hosts += hosts;
+    return hosts > 0;
   }
 
   // A backend with a policy that cannot be applied is not used at all.
@@ -428,11 +473,11 @@ class Planner {
     return out;
   }
 
-  Condition evaluate_backends(GatewayRoute route, const Attachments& attachments) const {
+  Condition evaluate_backends(GatewayRoute route, const Listeners& attachments) const {
     const std::string rejection = unsupported_in_route(route).rejection_message();
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
-    const bool is_terminated = std::ranges::any_of(attachments, [](const auto& attachment) {
-      return attachment.first->settings.mode == GatewayListener::Mode::terminate;
+    const bool is_terminated = std::ranges::any_of(attachments, [](const PlannedListener* l) {
+      return l->settings.mode == GatewayListener::Mode::terminate;
     });
     for (const auto backend : backends_of_route(route)) {
       Condition resolved = references_.check_backend({route.kind(), route.ns()}, backend);
@@ -453,7 +498,9 @@ class Planner {
   std::map<NamespacedName, PlannedGateway*> gateways_by_key_;
   std::map<NamespacedName, Listeners> gateway_listeners_,
       listener_set_listeners_;  // by their owner
-  NamespaceBudget budget_;
+  // Separate, so that a new listener displaces no route, and a route keeps its hosts when its
+  // matches do not fit.
+  NamespaceBudget listener_budget_, host_budget_, budget_;
   PatternBudget pattern_budget_;
   using HostsByNamespace = std::map<std::string, std::set<std::string>, std::less<>>;
   std::map<const Value*, HostsByNamespace> claimed_;  // by object, then by the Gateway's namespace
@@ -468,7 +515,7 @@ bool is_below(std::string_view host, std::string_view wildcard) {
 
 }  // namespace
 
-std::optional<std::string> common_host(const std::string& listener, const std::string& route) {
+std::optional<std::string_view> common_host(std::string_view listener, std::string_view route) {
   if (listener.empty() || listener == route) return route;
   if (route.empty()) return listener;
   if (listener.starts_with("*.") && is_below(route, listener)) return route;

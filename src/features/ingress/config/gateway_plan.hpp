@@ -3,6 +3,7 @@
 
 #include "config/gateway_references.hpp"
 #include "config/plan.hpp"
+#include "skiff/lib/base/lifetime.hpp"
 
 namespace skiff::ingress {
 
@@ -26,7 +27,8 @@ Task<GatewayPlan> plan_gateways(GatewayInputs inputs, WebPorts web_ports);
 
 // Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
 // host.
-std::optional<std::string> common_host(const std::string& listener, const std::string& route);
+std::optional<std::string_view> common_host(std::string_view listener SKIFF_LIFETIMEBOUND,
+                                            std::string_view route SKIFF_LIFETIMEBOUND);
 
 // Where a backendRef leads, as in WeightedBackend. The pool is "" if it cannot be used.
 struct BackendTarget {
@@ -37,7 +39,7 @@ using ResolveBackend = std::function<BackendTarget(gatewayv1::BackendObjectRefer
 // Routes of one HTTPRoute, GRPCRoute or TLSRoute for every host of `hosts`, without their ports and
 // listener. A backend that cannot be used gets its share of the requests and answers 500, as the
 // Gateway API requires.
-std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
+std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string_view>& hosts,
                              const ResolveBackend& resolve);
 
 }  // namespace skiff::ingress

@@ -163,7 +163,7 @@ std::string route_name(GatewayRoute route) {
   return lower(route.kind()) + "/" + route.key().to_string();
 }
 
-std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
+std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string_view>& hosts,
                              const ResolveBackend& resolve) {
   std::vector<Route> out;
   for (const auto rule : object.spec().rules()) {
@@ -180,7 +180,7 @@ std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>
     }
     // A rule without matches has one that is unset, and applies to all requests.
     const std::size_t matches = std::max<std::size_t>(rule.matches().size(), 1);
-    for (const std::string& host : hosts) {
+    for (const std::string_view host : hosts) {
       for (std::size_t i = 0; i < matches; ++i) {
         Route& route = out.emplace_back(base);
         route.host = host;

@@ -119,7 +119,9 @@ std::size_t expanded_size(const ParsedIngress& ingress) {
                              nginx.backend.host.size() + nginx.backend.forwarded_prefix.size() +
                              (nginx.redirect ? nginx.redirect->url.size() : 0) +
                              (nginx.external_auth ? nginx.external_auth->host.size() : 0);
-  return routes * (kRouteBytes + copied) + path_bytes + ingress.spec.tls().size() * kRouteBytes;
+  std::size_t tls_bytes = 0;
+  for (const auto tls : ingress.spec.tls()) tls_bytes += kRouteBytes + size_of_hosts(tls.hosts());
+  return routes * (kRouteBytes + copied) + path_bytes + tls_bytes;
 }
 
 // The texts that planning may compile: paths and some annotations.
@@ -159,11 +161,35 @@ Task<void> check_patterns(const std::vector<Ptr<networkingv1::Ingress>>* ingress
   }
 }
 
+using ObjectSet = std::set<api::ObjectPtr>;
+
+// Adds the claims that fit, and returns the other Ingresses. Hosts have a budget of their own, so
+// that an Ingress keeps them when its routes do not fit. Only its own namespace can use that up.
+Task<ObjectSet> add_claims(const std::vector<Ptr<networkingv1::Ingress>>* ingresses,
+                           std::vector<HostClaim>* claims) {
+  NamespaceBudget budget;
+  ObjectSet without_claim;
+  YieldCounter work(2000);
+  for (const Ptr<networkingv1::Ingress>& ingress : *ingresses) {
+    std::set<std::string> hosts = claimed_hosts(*ingress);
+    const std::size_t count = hosts.size();
+    if (budget.take(ingress->ns(), size_of_hosts(hosts))) {
+      claims->push_back({ingress.object(), {ingress->ns(), ""}, std::move(hosts)});
+    } else {
+      without_claim.insert(ingress.object());
+    }
+    if (work.add(count)) co_await yield();
+  }
+  co_return without_claim;
+}
+
 class IngressPlanner {
  public:
-  IngressPlanner(const std::vector<Ptr<networkingv1::Ingress>>& ingresses, HostOwners owners)
-      : pending_(ingresses), ports_(owners.ports) {
-    plan_.owners = std::move(owners);
+  IngressPlanner(const std::vector<Ptr<networkingv1::Ingress>>& ingresses, HostAssignment hosts,
+                 ObjectSet without_claim)
+      : pending_(ingresses), without_claim_(std::move(without_claim)), ports_(hosts.owners.ports) {
+    plan_.owners = std::move(hosts.owners);
+    plan_.conflicts = std::move(hosts.conflicts);
   }
 
   // Plans for a few milliseconds, or for one Ingress. Returns false once only finish() remains.
@@ -220,6 +246,7 @@ class IngressPlanner {
   // Parsing compiles the patterns, so their cost is checked first.
   void admit_within_budget(const Ptr<networkingv1::Ingress>& ingress) {
     work_ += ingress.object()->json().size();
+    if (without_claim_.contains(ingress.object())) return drop(ingress);
     const auto is_within_budget = [&](std::string_view pattern) {
       // A plain path costs nothing to check, so it is served after the budget is used up.
       if (nginx::is_plain_path(pattern)) return true;
@@ -236,7 +263,11 @@ class IngressPlanner {
 
   void drop(const Ptr<networkingv1::Ingress>& ingress) {
     plan_.dropped.push_back(ingress);
-    refuse_hosts(*ingress);
+    if (without_claim_.contains(ingress.object())) {
+      refuse_known_hosts(*ingress);
+    } else {
+      refuse_hosts(*ingress);
+    }
     if (ingress->spec().default_backend().is_set()) refused_without_host_.insert(ingress->ns());
   }
 
@@ -267,6 +298,20 @@ class IngressPlanner {
       } else {
         plan_.owners.claim(rule.host(), {ingress.ns(), ""});
         plan_.owners.hosts.at(rule.host()).refused.insert(ingress.ns());
+      }
+    }
+  }
+
+  // Adds no host to the table. The namespace's other routes for such a host either have an entry,
+  // which may be a wildcard, or name no host.
+  void refuse_known_hosts(networkingv1::Ingress ingress) {
+    const Claimant claimant{ingress.ns(), ""};
+    refused_without_host_.insert(claimant.ns);
+    for (const auto rule : ingress.spec().rules()) {
+      for (const std::string& host : {std::string(rule.host()), wildcard_of(rule.host())}) {
+        const auto entry = plan_.owners.hosts.find(host);
+        if (entry == plan_.owners.hosts.end() || !plan_.owners.admits(host, claimant)) continue;
+        entry->second.refused.insert(claimant.ns);
       }
     }
   }
@@ -459,6 +504,7 @@ class IngressPlanner {
   }
 
   std::span<const Ptr<networkingv1::Ingress>> pending_;
+  ObjectSet without_claim_;
   std::size_t added_ = 0;  // of `ingresses_`
   std::size_t work_ = 0;   // of this turn, in units of about 0.1 microseconds
   WebPorts ports_;
@@ -476,9 +522,11 @@ class IngressPlanner {
 }  // namespace
 
 Task<IngressPlan> plan_ingresses(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                 HostOwners owners) {
+                                 std::vector<HostClaim> claims, WebPorts ports) {
+  ObjectSet without_claim = co_await add_claims(&ingresses, &claims);
+  HostAssignment hosts = co_await assign_hosts(std::move(claims), ports);
   co_await check_patterns(&ingresses);
-  IngressPlanner planner(ingresses, std::move(owners));
+  IngressPlanner planner(ingresses, std::move(hosts), std::move(without_claim));
   while (planner.advance()) co_await yield();
   co_return planner.finish();
 }

@@ -11,6 +11,15 @@ namespace skiff::ingress {
 
 // About the memory of a Route without its strings and lists.
 inline constexpr std::size_t kRouteBytes = 512;
+// The same for a host name in a table, such as HostOwners.
+inline constexpr std::size_t kHostBytes = 256;
+
+template <class Hosts>
+std::size_t size_of_hosts(const Hosts& hosts) {
+  std::size_t bytes = 0;
+  for (const auto& host : hosts) bytes += kHostBytes + host.size();
+  return bytes;
+}
 
 class NamespaceBudget {
  public:

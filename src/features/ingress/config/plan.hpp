@@ -51,17 +51,19 @@ struct IngressPlan {
   std::vector<Route> routes;
   std::vector<CertificateUse> certificates;
   // Not served: they exceed a budget of their namespace, or are quarantined. Their hosts are
-  // refused, or other routes would serve the paths that they restrict.
+  // refused, or other routes would serve the paths that they restrict. If even the hosts exceed the
+  // budget, they are not claimed, and refused only where the namespace has other routes.
   std::vector<Ptr<networkingv1::Ingress>> dropped;
   std::map<std::string, Ptr<networkingv1::Ingress>>
       policies;  // the Ingress of each policy that routes name
   // The hosts that ask for client certificates, and the policy whose CAs they name.
   std::map<std::string, std::string> client_auth_hosts;
   HostOwners owners;  // with the hosts that are refused
+  std::vector<HostAssignment::Conflict> conflicts;
 };
-// `ingresses` are those that skiff serves, oldest first. Rules for the hosts of others' Gateways
-// are left out. Lets other tasks run between Ingresses.
+// `ingresses` are those that skiff serves, oldest first, and `claims` those of the Gateways. Rules
+// for the hosts of others' Gateways are left out. Lets other tasks run between Ingresses.
 Task<IngressPlan> plan_ingresses(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                 HostOwners owners);
+                                 std::vector<HostClaim> claims, WebPorts ports);
 
 }  // namespace skiff::ingress

@@ -145,15 +145,9 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     routes_stale_ = false;
     std::vector<Ptr<networkingv1::Ingress>> ingresses = served_ingresses();
     GatewayPlan gateways = co_await gateways_.plan(web_ports_);
-    std::vector<HostClaim> claims = std::exchange(gateways.claims, {});
-    YieldCounter work(2000);
-    for (const auto& ingress : ingresses) {
-      claims.push_back({ingress.object(), {ingress->ns(), ""}, claimed_hosts(*ingress)});
-      if (work.add(claims.back().hosts.size())) co_await yield();
-    }
-    HostAssignment hosts = co_await assign_hosts(std::move(claims), web_ports_);
-    for (const auto& conflict : hosts.conflicts) report_conflict(*conflict.object, conflict.host);
-    IngressPlan served = co_await plan_ingresses(std::move(ingresses), std::move(hosts.owners));
+    IngressPlan served =
+        co_await plan_ingresses(std::move(ingresses), std::move(gateways.claims), web_ports_);
+    for (const auto& conflict : served.conflicts) report_conflict(*conflict.object, conflict.host);
     refresh_routes(std::move(served), std::move(gateways), *group);
     const std::size_t parts = ingresses_.size() + routes_.size() + certificates_.size();
     routes_not_before_ = env_.clock->now() + planning_period(parts);

@@ -37,10 +37,11 @@ struct Objects {
   template <class T>
   Ptr<T> make(const char* kind, const std::string& key, const std::string& spec,
               const std::string& annotations = "") {
-    auto value = api::parse_yaml(
-        fmt::format("{{kind: {}, metadata: {{namespace: {}, name: {}, creationTimestamp: "
-                    "'2026-01-01T00:00:{:02}Z', annotations: {{{}}}}}, spec: {{{}}}}}",
-                    kind, key.substr(0, 1), key.substr(2), ++seconds, annotations, spec));
+    auto value = api::parse_yaml(fmt::format(
+        "{{kind: {}, metadata: {{namespace: {}, name: {}, creationTimestamp: "
+        "'2026-01-01T00:{:02}:{:02}Z', annotations: {{{}}}}}, spec: {{{}}}}}",
+        kind, key.substr(0, 1), key.substr(2), seconds / 60, seconds % 60, annotations, spec));
+    ++seconds;
     REQUIRE(value.has_value());
     return Ptr<T>(api::Object::make(std::move(*value)));
   }
@@ -64,11 +65,10 @@ struct Objects {
 
   Task<void> plan() {
     GatewayPlan all = co_await plan_gateways(inputs, WebPorts());
-    for (const auto& one : ingresses)
-      all.claims.push_back({one.object(), {one->ns(), ""}, claimed_hosts(*one)});
-    const HostAssignment hosts = co_await assign_hosts(all.claims, WebPorts());
-    conflicts = hosts.conflicts.size();
-    IngressPlan served = co_await plan_ingresses(ingresses, hosts.owners);
+    IngressPlan served = co_await plan_ingresses(ingresses, all.claims, WebPorts());
+    conflicts = served.conflicts.size();
+    owned_hosts = served.owners.hosts.size();
+    listeners = all.listeners.size();
     std::ranges::move(served.routes, std::back_inserter(all.routes));
     for (Route& one : all.routes) one = api::decode_record<Route>(api::encode_record(one)).value();
     for (auto& [host, owner] : served.owners.hosts)
@@ -90,15 +90,24 @@ struct Objects {
     return found->refused ? "403" : found->name.substr(found->name.find('/') + 1);
   }
 
-  int seconds = 0;
+  int seconds = 1;
   GatewayInputs inputs;
   std::vector<Ptr<networkingv1::Ingress>> ingresses;
   std::optional<Router> router;
-  std::size_t conflicts = 0;
+  std::size_t conflicts = 0, owned_hosts = 0, listeners = 0;
   bool restricted = false;  // the route of the last get()
 };
 
 const std::string kAppMatch = "{matches: [{path: {value: /app}}]}";
+
+// `pattern` with the numbers from 0 to `count`, as the items of a list.
+std::string numbered(const std::string& pattern, int count) {
+  std::string out;
+  for (int i = 0; i < count; ++i) out += fmt::format(fmt::runtime(pattern), i) + ",";
+  return out;
+}
+
+constexpr int kTooManyHosts = 70'000;  // for the largest budget
 
 }  // namespace
 
@@ -242,6 +251,45 @@ TEST_CASE("hosts: an open route never serves a restricted path") {
     CHECK(o.get("shop", "/admin") == "403");
     CHECK(o.get("other") == "v/open");
   }
+}
+
+TEST_CASE("hosts: an Ingress whose routes exceed the budget keeps its hosts") {
+  Objects o;
+  o.ingress("v/large",
+            "defaultBackend: " + kBackend + ", rules: [" + numbered("{{host: h{}}}", 40'000) + "]");
+  o.ingress("a/newer", rule("h7"));
+  CHECK(o.get("h7") == "403");
+}
+
+TEST_CASE("hosts: an Ingress whose hosts exceed the budget claims none, and opens no path") {
+  Objects o;
+  o.ingress("a/older", rule("theirs"));
+  o.ingress("v/exact", rule("shop"));
+  o.ingress("v/wildcard", rule("*.example"));
+  o.ingress("v/any", rule(""));
+  o.ingress("v/large",
+            "rules: [" + numbered("{{host: h{}}}", kTooManyHosts) +
+                "{host: shop}, {host: a.example}, {host: theirs}]",
+            kAllowList);
+  o.ingress("v/small", rule("small"));
+  for (const char* host : {"shop", "a.example", "h7"}) CHECK(o.get(host) == "403");
+  CHECK(o.get("theirs") == "a/older");
+  CHECK(o.get("small") == "v/small");
+  CHECK(o.owned_hosts == 4);
+}
+
+TEST_CASE("hosts: those of routes and listeners are charged to their namespace") {
+  Objects o;
+  o.gateway("");
+  o.route("v/first", "first");
+  o.route("v/large", numbered("h{}", kTooManyHosts));
+  o.inputs.gateways.push_back(o.make<gatewayv1::Gateway>(
+      "Gateway", "v/large",
+      "gatewayClassName: skiff, listeners: [" +
+          numbered("{{name: l{0}, protocol: HTTP, port: 81, hostname: h{0}}}", 9000) + "]"));
+  CHECK(o.get("first") == "v/first");
+  CHECK(o.owned_hosts == 1);
+  CHECK(o.listeners == 1);
 }
 
 TEST_CASE("hosts: the owner's certificate precedes those of other namespaces") {

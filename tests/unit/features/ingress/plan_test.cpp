@@ -37,7 +37,7 @@ spec:
       - {path: /cart, pathType: Exact, backend: {service: {name: cart, port: {number: 8080}}}}
       - {path: /, pathType: Prefix, backend: {service: {name: shop, port: {name: web}}}}
 )");
-  const auto routes = planned({ingress}, HostOwners{{8080, 8443}, {}}).routes;
+  const auto routes = planned({ingress}, {8080, 8443}).routes;
   REQUIRE(routes.size() == 4);
   CHECK(routes[0].exact);
   CHECK(routes[0].host == "shop.example");
