@@ -5,8 +5,10 @@ watches or writes grow faster than their size. Fails if one does, unless Kuberne
 ./dev bench growth clusters [REGEX]: the same for the CPU time and memory of many ordinary nodes, pods, Services and CRDs.
 
 ./dev bench growth attacks [--seed N] [--count N]: a restricted editor under a quota combines such inputs, on a server with
-512 MiB. Fails if the server ends, hangs, stays busy, logs an internal error, or does not start another namespace's pod."""
+512 MiB. With every fourth seed, a pair is repeated up to 48 MiB. Fails if the server ends, hangs, stays busy, logs an
+internal error, or does not start another namespace's pod, or if the kernel kills one of its helper processes."""
 import argparse
+import json
 import pathlib
 import random
 import re
@@ -24,6 +26,8 @@ from products import PRODUCTS
 
 FIELD_ITEMS = 8000  # 4n
 MIN_ATTACK_ITEMS, MAX_ATTACK_ITEMS = 128, 19_000
+# A cost that is linear, but many times its input, shows only if the input takes a good part of the server's memory.
+BULK_PERIOD, BULK_BYTES, MAX_BULK_COPIES = 4, 48 << 20, 500
 AIM_STALL_SECONDS, AIM_POD_SECONDS = 0.25, 2
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -107,8 +111,13 @@ def attack_items(attacker, case):
     return known_items[case.name]
 
 
+def bulk_copies(product, n):
+    size = sum(len(json.dumps(one)) for one in product.make(n))
+    return max(1, min(MAX_BULK_COPIES, BULK_BYTES // size))
+
+
 def choose_moves(attacker, fields, seed):
-    rng, moves = random.Random(seed), []
+    rng, moves, is_bulk = random.Random(seed), [], seed % BULK_PERIOD == 0
     products, fields = [one for one in selected_products() if one.in_attacks], list(fields)
     while len(moves) < 2 and (products or fields):
         if products and (rng.random() < 0.5 or not fields):
@@ -117,7 +126,10 @@ def choose_moves(attacker, fields, seed):
             products = [other for other in products if not taken & object_names(other)]
             # An input of many objects is large already.
             copies = rng.choice([1, 4, 9]) if len(list(product.make(product.n))) < 10 else 1
-            moves.append((attacker.add_product, product, product.n * rng.choice([2, 4, 8]), copies))
+            n = product.n * rng.choice([2, 4, 8])
+            if is_bulk:
+                return [(attacker.add_product, product, n, bulk_copies(product, n))]
+            moves.append((attacker.add_product, product, n, copies))
         else:
             case = fields.pop(rng.randrange(len(fields)))
             n, copies = rng.choice([FIELD_ITEMS, MAX_ATTACK_ITEMS]), rng.choice([1, 4, 9])

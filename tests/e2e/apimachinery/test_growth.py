@@ -36,3 +36,13 @@ def test_an_editor_does_not_stop_another_namespace():
     names = "ports_and_addresses", "repeated_env_from_and_keys"
     outcome = attacker.attack([(attacker.add_product, PRODUCTS[name], 4 * PRODUCTS[name].n, 4) for name in names])
     assert not attacker.refusals and not outcome.restarted and outcome.pod is not None
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.release_build
+@pytest.mark.parametrize("name, copies", [("ingress_hosts_without_paths", 50), ("tls_hosts_and_certificate_chain", 4)])
+def test_the_hosts_of_ingresses_do_not_exhaust_memory(name, copies):
+    attacker = Attacker()
+    outcome = attacker.attack([(attacker.add_product, PRODUCTS[name], 8 * PRODUCTS[name].n, copies)])
+    assert not outcome.restarted and not outcome.fault and outcome.pod is not None

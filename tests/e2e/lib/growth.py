@@ -15,7 +15,7 @@ from common import text_of
 from inflate import NAMESPACE, Inflater
 from manifests import RESTRICTED, binding, demo_pod, manifest
 from memory_cgroup import peak_kib
-from products import Request
+from products import OWN_DOMAIN, Request
 from slowdown import cpu_factor, scaled
 
 # `input` is in bytes. `seconds` is CPU time, and `mib` the rise of the peak memory. The rest are counts.
@@ -137,7 +137,8 @@ class Meter(Inflater):
             if refusals[one["kind"]] > MAX_REFUSALS:
                 continue
             name = one["metadata"]["name"] + (f"-{copy}" if copy else "")
-            body = json.dumps({**one, "metadata": {**one["metadata"], "name": name}}).encode()
+            body = json.dumps({**one, "metadata": {**one["metadata"], "name": name}})
+            body = body.replace(OWN_DOMAIN, f".copy{copy}.test").encode()
             path = self.api.path(f"{one['apiVersion']}/{one['kind']}")
             if self.write("POST", path, body):
                 self.created.append(f"{path}/{name}")
@@ -213,9 +214,9 @@ class Meter(Inflater):
 # `restarted` is also true if the server hung. `stall` and `pod` are seconds of CPU time: the most that the event loop used
 # while another namespace's request was unanswered, and what the server used until that namespace's new pod was ready. `pod` is
 # None if it did not start, and `peak_mib` if the server has ended, or stays busy after the deletions. `fault` is a
-# log line of an internal error, why the pod did not start, or None.
+# log line of an internal error or of a helper process's end, why the pod did not start, or None.
 Outcome = collections.namedtuple("Outcome", "restarted stall pod peak_mib fault")
-FAULT = re.compile(rb"unexpected exception|component failed")
+FAULT = re.compile(rb"unexpected exception|component failed|the process exited")
 
 
 class Attacker(Meter):
@@ -229,6 +230,10 @@ class Attacker(Meter):
         self.api.patch(
             "namespace", NAMESPACE, {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
         )
+        # The role `edit` does not include the Gateway API, but clusters that use it grant this.
+        rules = [{"apiGroups": ["gateway.networking.k8s.io"], "resources": ["*"], "verbs": ["*"]}]
+        gateways = binding("gateways", "gateways", "editor", "RoleBinding", "Role")
+        self.api.create(manifest("Role", "gateways", "rbac.authorization.k8s.io/v1", rules=rules), gateways)
         self.api.create(manifest("ResourceQuota", "q", spec={"hard": {"pods": "10", "services": "10"}}))
         self.api.wait("resourcequota", "q", lambda quota: quota["status"]["used"])
         self.writer, self.victim = self.clients["editor"], self.api.in_namespace("default")

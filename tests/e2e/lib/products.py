@@ -4,8 +4,11 @@ Each function yields manifests, or Requests. The size of its input is proportion
 import collections
 import socket
 
+import sandbox
+from common import text_of
 from inflate import NAMESPACE
 from manifests import demo_pod, manifest, service
+from x509 import new_certificate
 
 Request = collections.namedtuple("Request", "user path headers", defaults=[{}])  # a GET; `user` is a token or None
 Product = collections.namedtuple("Product", "name make n by_nature in_attacks", defaults=[True])
@@ -13,6 +16,7 @@ PRODUCTS = {}
 NETWORKING, GATEWAY = "networking.k8s.io/v1", "gateway.networking.k8s.io/v1"
 NEVER_STARTS = {"image": "absent", "imagePullPolicy": "Never"}
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+OWN_DOMAIN = ".copy0.test"  # each copy of an object gets another, because equal hosts are stored once
 REPEATS = 40  # of a request, which is too small to be measured alone
 
 
@@ -332,11 +336,66 @@ def ingresses_of_their_own_hosts(n):
 
 @product(100)
 def routes_of_one_gateway(n):
-    listeners = [{"name": "a", "port": 8080, "protocol": "HTTP"}]
-    yield manifest("Gateway", "g", GATEWAY, spec={"gatewayClassName": "skiff", "listeners": listeners})
+    yield gateway("g", [{"name": "a", "port": 8080, "protocol": "HTTP"}])
     for i in range(n):
         spec = {"parentRefs": [{"name": "g"}], "hostnames": [f"h{i}.test"]}
         yield manifest("HTTPRoute", f"r{i}", GATEWAY, spec=spec)
+
+
+def gateway(name, listeners):
+    return manifest("Gateway", name, GATEWAY, spec={"gatewayClassName": "skiff", "listeners": listeners})
+
+
+def certificate(name, chain=1):
+    stem = new_certificate(sandbox.directory() / name, "/CN=a")
+    pems = {"tls.crt": text_of(f"{stem}.crt") * chain, "tls.key": text_of(f"{stem}.key")}
+    return manifest("Secret", name, stringData={**pems, "ca.crt": pems["tls.crt"]})
+
+
+@product(600)
+def ingresses_of_many_hosts(n):
+    yield ingress("i", [rule(f"h{i}{OWN_DOMAIN}", [("s", 80), ("s", 81)]) for i in range(n)])
+
+
+@product(2400)
+def ingress_hosts_without_paths(n):
+    yield ingress("i", [{"host": f"h{i}{OWN_DOMAIN}"} for i in range(n)])
+
+
+@product(2400)
+def tls_hosts_and_certificate_chain(n):
+    yield certificate("t", chain=n // 300)
+    tls = [{"hosts": [f"h{i}{OWN_DOMAIN}" for i in range(n)], "secretName": "t"}]
+    yield ingress("i", [rule("a" + OWN_DOMAIN, [("s", 80)])], tls=tls)
+
+
+@product(8)
+def listeners_of_their_own_hosts(n):
+    yield gateway(
+        "g", [{"name": f"l{i}", "port": 80, "protocol": "HTTP", "hostname": f"h{i}{OWN_DOMAIN}"} for i in range(n)]
+    )
+
+
+@product(8)
+def tls_ports_and_client_cas(n):
+    yield certificate("t", chain=n)
+    one = ingress("i", [rule(f"h{i}{OWN_DOMAIN}", [("s", 80)]) for i in range(n)])
+    one["metadata"]["annotations"] = {"nginx.ingress.kubernetes.io/auth-tls-secret": "t"}
+    yield one
+    tls = {"certificateRefs": [{"name": "t"}]}
+    yield gateway("g", [{"name": f"l{i}", "port": 8000 + i, "protocol": "HTTPS", "tls": tls} for i in range(n)])
+
+
+@product(8)
+def route_hostnames_and_listeners(n):
+    listener = {"protocol": "TLS", "tls": {"mode": "Passthrough"}}
+    yield gateway("g", [{"name": f"l{i}", "port": 443 + i, **listener} for i in range(n)])
+    spec = {
+        "parentRefs": [{"name": f"g-{i}" if i else "g"} for i in range(n // 2)],
+        "hostnames": [f"h{i}{OWN_DOMAIN}" for i in range(16 * n)],
+        "rules": [{"backendRefs": [{"name": "s", "port": 80}]}],
+    }
+    yield manifest("TLSRoute", "r", GATEWAY, spec=spec)
 
 
 @product(50)
