@@ -1,5 +1,7 @@
 #include "burst.hpp"
 
+#include <algorithm>
+
 #include "skiff/lib/base/memory.hpp"
 
 namespace skiff::controllers {

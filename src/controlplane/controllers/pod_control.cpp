@@ -4,33 +4,31 @@
 
 namespace skiff::controllers {
 
-Task<Result<void>> PodControl::create(api::ObjectView owner,
-                                      std::vector<Document<corev1::Pod>> pods,
+Task<Result<void>> PodControl::create(api::ObjectView owner, std::size_t count,
+                                      std::function<Document<corev1::Pod>(std::size_t i)> build,
                                       Outcome* outcome) const {
-  std::ptrdiff_t size = 1;
-  for (auto at = pods.begin(); at != pods.end(); size = std::min(2 * size, kWritesPerBatch)) {
-    if ((*at)->labels().empty()) co_return Error{Code::invalid, "unable to create pods, no labels"};
-    std::vector<Write> writes;
-    for (; at != pods.end() && std::ssize(writes) < size; ++at) {
-      writes.push_back(create_write(resources::kPods, std::move(*at)));
+  if (count == 0) co_return Result<void>{};
+  Document<corev1::Pod> first = build(0);
+  if (first->labels().empty()) co_return Error{Code::invalid, "unable to create pods, no labels"};
+  const auto write = [&](std::size_t i) {
+    return create_write(resources::kPods, i == 0 ? std::move(first) : build(i));
+  };
+  std::optional<Error> error;
+  const auto report = [&](std::size_t, const Result<ObjectPtr>& created) {
+    if (!created) {
+      if (!error) error = created.error();
+      return SlowStart::Next::stop;
     }
-    const auto results = co_await context_.client->batch(std::move(writes));
-    std::optional<Error> error;
-    for (const auto& result : results) {
-      if (result) {
-        outcome->wrote(*pods_, **result);
-        context_.events->event(owner, "Normal", "SuccessfulCreate",
-                               "Created pod: " + (*result)->name());
-      } else if (!error) {
-        error = result.error();
-      }
-    }
-    if (!error) continue;
-    if (namespace_terminating(*error)) break;
-    context_.events->event(owner, "Warning", "FailedCreate", "Error creating: " + error->message);
-    co_return *error;
-  }
-  co_return Result<void>{};
+    outcome->wrote(*pods_, **created);
+    context_.events->event(owner, "Normal", "SuccessfulCreate",
+                           "Created pod: " + (*created)->name());
+    return SlowStart::Next::proceed;
+  };
+  SlowStart batches(context_.client);
+  co_await batches.create(count, write, report);
+  if (!error || namespace_terminating(*error)) co_return Result<void>{};
+  context_.events->event(owner, "Warning", "FailedCreate", "Error creating: " + error->message);
+  co_return *error;
 }
 
 Task<Result<void>> PodControl::remove(api::ObjectView owner, std::vector<PodPtr> pods,

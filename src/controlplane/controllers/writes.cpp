@@ -1,5 +1,7 @@
 #include "writes.hpp"
 
+#include "skiff/lib/base/budget.hpp"
+
 namespace skiff::controllers {
 
 Write delete_write(const Ref& collection, api::ObjectView object) {
@@ -27,6 +29,26 @@ Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes) 
   const auto results = co_await write_in_batches(client, std::move(writes));
   for (const auto& result : results) SKIFF_CO_CHECK(ignore_error(Code::not_found, result));
   co_return Result<void>();
+}
+
+Task<SlowStart::Next> SlowStart::create(std::size_t count, Build build, Report report) {
+  // Every worker of every controller may have a batch under way.
+  constexpr std::size_t kMaxBatchBytes = 1U << 20U;
+  Next next = Next::proceed;
+  for (std::size_t at = 0; at < count && next == Next::proceed;) {
+    std::vector<Write> writes;
+    Budget memory(kMaxBatchBytes);
+    while (writes.size() < std::min(batch_size_, count - at) && !memory.exceeded()) {
+      writes.push_back(build(at + writes.size()));
+      memory.spend(writes.back().object.footprint());
+    }
+    const auto results = co_await client_->batch(std::move(writes));
+    for (const auto& result : results) {
+      if (report(at++, result) == Next::stop) next = Next::stop;
+    }
+    batch_size_ = std::min<std::size_t>(2 * batch_size_, kWritesPerBatch);
+  }
+  co_return next;
 }
 
 }  // namespace skiff::controllers

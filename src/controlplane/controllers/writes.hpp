@@ -1,6 +1,7 @@
 // Builds and sends the writes of Client::batch().
 #pragma once
 
+#include <functional>
 #include <vector>
 
 #include "controller.hpp"
@@ -33,5 +34,25 @@ Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes);
 // The same, for writes to objects that may be gone. Returns the first other error.
 Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes);
+
+// Creates objects in batches of 1, 2, 4 and so on (upstream: slowStartBatch). Each is built when
+// its batch is sent, so a quota or policy that refuses them all costs one object for each retry.
+class SlowStart {
+ public:
+  enum class Next : std::uint8_t { proceed, stop };
+  using Build = std::function<Write(std::size_t i)>;
+  using Report = std::function<Next(std::size_t i, const Result<ObjectPtr>& created)>;
+
+  explicit SlowStart(client::Client* client) : client_(client) {}
+
+  // Reports every result of a batch, but sends no other after Next::stop. A later call continues
+  // with the batch size that this one has reached.
+  Task<Next> create(std::size_t count, Build build, Report report);
+  std::size_t batch_size() const { return batch_size_; }
+
+ private:
+  client::Client* client_;
+  std::size_t batch_size_ = 1;
+};
 
 }  // namespace skiff::controllers

@@ -3,7 +3,6 @@
 
 #include "apps/daemon_tally.hpp"
 #include "apps/revisions.hpp"
-#include "burst.hpp"
 #include "pod_control.hpp"
 #include "skiff/lib/base/backoff.hpp"
 
@@ -131,12 +130,10 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
 
 Task<Result<void>> DaemonSetController::apply_plan(SetPtr set, std::string hash, DaemonPlan plan,
                                                    Outcome* outcome) {
-  const std::size_t limit = burst_size(*set, kDaemonSetBurst);
-  if (plan.create_on.size() > limit) plan.create_on.resize(limit);
+  if (plan.create_on.size() > kDaemonSetBurst) plan.create_on.resize(kDaemonSetBurst);
   if (plan.removed.size() > kDaemonSetBurst) plan.removed.resize(kDaemonSetBurst);
-  std::vector<Document<corev1::Pod>> pods;
-  for (const std::string& node : plan.create_on) pods.push_back(daemon_pod(*set, hash, node));
-  const auto created = co_await control_.create(*set, std::move(pods), outcome);
+  const auto build = [&](std::size_t i) { return daemon_pod(*set, hash, plan.create_on[i]); };
+  const auto created = co_await control_.create(*set, plan.create_on.size(), build, outcome);
   const auto removed = co_await control_.remove(*set, std::move(plan.removed), outcome);
   co_return created ? removed : created;
 }

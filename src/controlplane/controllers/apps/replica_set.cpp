@@ -88,11 +88,11 @@ Task<Result<void>> ReplicaSetController::manage_replicas(Ptr<appsv1::ReplicaSet>
                                                          ReplicaFailure* failure) {
   const ReplicaCounts counts = tally->counts(now());
   const std::int64_t missing = replicas_or_default(set->spec()) - counts.replicas;
-  const std::int64_t limit = missing > 0 ? burst_size(*set, kReplicaSetBurst) : kReplicaSetBurst;
   std::int64_t count = 0;
   std::vector<PodPtr> victims;
   if (missing > 0) {
-    count = std::min({missing, limit, unscheduled_headroom(set->spec(), counts.unscheduled)});
+    count = std::min(
+        {missing, kReplicaSetBurst, unscheduled_headroom(set->spec(), counts.unscheduled)});
     if (count == 0) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   } else if (missing < 0) {
     // Ranking visits all pods, so a large ReplicaSet deletes several bursts for each ranking.
@@ -102,13 +102,14 @@ Task<Result<void>> ReplicaSetController::manage_replicas(Ptr<appsv1::ReplicaSet>
     }
     victims = tally->pods_to_delete(static_cast<std::size_t>(count), related, now());
   }
-  for (std::int64_t at = 0; at < count; at += limit) {
-    const std::int64_t burst = std::min(limit, count - at);
+  for (std::int64_t at = 0; at < count; at += kReplicaSetBurst) {
+    const std::int64_t burst = std::min(kReplicaSetBurst, count - at);
     Result<void> done;
     if (missing > 0) {
-      std::vector<Document<corev1::Pod>> pods(static_cast<std::size_t>(burst),
-                                              pod_from_template(*set, set->spec().template_()));
-      done = co_await control_.create(*set, std::move(pods), outcome);
+      const auto build = [&](std::size_t) {
+        return pod_from_template(*set, set->spec().template_());
+      };
+      done = co_await control_.create(*set, static_cast<std::size_t>(burst), build, outcome);
     } else {
       std::vector<PodPtr> pods(victims.begin() + at, victims.begin() + at + burst);
       done = co_await control_.remove(*set, std::move(pods), outcome);

@@ -2,7 +2,6 @@
 #include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"
 #include "burst.hpp"
-#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -10,6 +9,7 @@ namespace {
 // The number of pods that one plan creates, repairs, scales down or updates. Those writes cause the
 // next reconcile.
 constexpr std::int64_t kStatefulSetBurst = 500;
+constexpr std::int64_t kMaxNewClaims = 4 * kStatefulSetBurst;  // in one plan
 constexpr std::int64_t kNoOrdinal = std::numeric_limits<std::int64_t>::max();
 
 // Plans one sync of a StatefulSet. A step that returns Next::stop defers the later steps.
@@ -47,8 +47,7 @@ class StatefulPlanner {
   bool rolling() const { return spec_.update_strategy().type() != "OnDelete"; }
   // Whether the plan may create no more pods.
   bool at_creation_limit() const {
-    return memory_.exceeded() ||
-           std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
+    return new_claims_ >= kMaxNewClaims || new_pods_ >= std::min(kStatefulSetBurst, headroom_);
   }
 
   void report(Write::Type type, std::int64_t ordinal, std::string_view error) {
@@ -61,7 +60,7 @@ class StatefulPlanner {
   Next repair_below(std::int64_t end);
   void repair(std::int64_t ordinal);
   void create(std::int64_t ordinal);
-  bool add_missing_claims(std::int64_t ordinal);
+  NewReplica& add_missing_claims(std::int64_t ordinal);
   Next scale_down();
   Next update_condemned_claims();
   Next remove_last();
@@ -79,7 +78,8 @@ class StatefulPlanner {
   std::int64_t first_updated_;
   bool ordered_;
   std::int64_t headroom_;
-  Budget memory_{kBurstBytes};
+  std::int64_t new_pods_ = 0;  // in plan_.new_replicas
+  std::int64_t new_claims_ = 0;
   std::set<std::int64_t> corrected_;  // the ordinals in plan_.changed_claims
   std::set<std::int64_t> removed_;
   StatefulPlan plan_;
@@ -155,7 +155,7 @@ void StatefulPlanner::repair(std::int64_t ordinal) {
   const corev1::Pod pod = *pods_.pod(ordinal);
   const ReplicaRepair repair = rules_.repair(pod, ordinal);
   if (repair.replace) return remove(ordinal);
-  if (repair.lacks_claims) add_missing_claims(ordinal);
+  if (repair.lacks_claims && new_claims_ < kMaxNewClaims) add_missing_claims(ordinal);
   if (ordered_ && !pods_.available().contains(ordinal)) return;
   if (repair.relabel) plan_.changed_pods.push_back(ReplicaRules::relabeled(pod, ordinal));
 }
@@ -167,24 +167,20 @@ void StatefulPlanner::create(std::int64_t ordinal) {
     return report(Write::Type::create, ordinal,
                   fmt::format("pvc {} is being deleted", claim->name()));
   }
-  if (!add_missing_claims(ordinal) || correct_claims(ordinal) == Next::stop) return;
+  if (correct_claims(ordinal) == Next::stop) return;
   // Without a partition, the pods that the update has not reached return as they were.
   const auto strategy = spec_.update_strategy();
   const bool by_status = strategy.type() == "RollingUpdate" && !strategy.has_rolling_update();
   const std::int64_t first = by_status ? start_ + set_.status().current_replicas() : first_updated_;
-  const TemplateRevision& revision = ordinal < first ? snapshot_.current : snapshot_.update;
-  plan_.new_pods.push_back(rules_.new_pod(revision, ordinal));
-  memory_.spend(plan_.new_pods.back().json().footprint());
+  add_missing_claims(ordinal).revision =
+      ordinal < first ? &StatefulSetSnapshot::current : &StatefulSetSnapshot::update;
+  ++new_pods_;
 }
 
-// False if some claims are left for the next plan.
-bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
-  for (const auto claim_template : rules_.missing_claims(ordinal)) {
-    if (memory_.exceeded()) return false;
-    plan_.new_claims.push_back(rules_.new_claim(claim_template, ordinal));
-    memory_.spend(plan_.new_claims.back().json().footprint());
-  }
-  return true;
+NewReplica& StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
+  plan_.new_replicas.push_back({ordinal, rules_.missing_claims(ordinal)});
+  new_claims_ += std::ssize(plan_.new_replicas.back().claim_templates);
+  return plan_.new_replicas.back();
 }
 
 // Removes the pods whose ordinals are not those of replicas, the highest first.

@@ -45,6 +45,7 @@ class ReplicaRules {
   // The pod with this ordinal, with its identity and its PVCs as volumes.
   Document<corev1::Pod> new_pod(const TemplateRevision& revision, std::int64_t ordinal) const;
   std::string pod_name(std::int64_t ordinal) const;
+  std::string claim_name(corev1::PersistentVolumeClaim claim_template, std::int64_t ordinal) const;
   std::vector<ClaimPtr> claims(std::int64_t ordinal) const;  // those that exist
   // Whether the garbage collector will delete the PVC, because an earlier pod of this name owns it.
   bool is_stale(corev1::PersistentVolumeClaim claim, std::int64_t ordinal) const;
@@ -64,7 +65,6 @@ class ReplicaRules {
                                               bool scaled_down) const;
 
  private:
-  std::string claim_name(corev1::PersistentVolumeClaim claim_template, std::int64_t ordinal) const;
   bool waits_for_deleted_claim(corev1::Pod pod, std::int64_t ordinal) const;
   std::optional<ClaimDocument> corrected(corev1::PersistentVolumeClaim claim, corev1::Pod pod,
                                          bool scaled_down) const;

@@ -14,6 +14,124 @@ std::string pod_of_claim(appsv1::StatefulSet set, const std::string& claim) {
   return set.name() + claim.substr(claim.rfind('-'));
 }
 
+// Creates the PVCs and pods of one plan. A quota or policy that refuses two replicas would refuse
+// the rest too, so it stops then. Errors are recorded in `outcome`.
+class ReplicaCreator {
+ public:
+  // The arguments must outlive this object.
+  ReplicaCreator(const Context& context, const StatefulSetSnapshot& snapshot,
+                 const FindClaim& find_claim, Outcome* outcome)
+      : context_(context),
+        snapshot_(snapshot),
+        set_(*snapshot.set),
+        rules_(set_, find_claim),
+        outcome_(outcome) {}
+
+  Task<void> create(std::span<const NewReplica> replicas);
+
+ private:
+  using Next = SlowStart::Next;
+
+  Task<Next> create_claims(std::span<const NewReplica> replicas);
+  Task<Next> create_pods(std::span<const NewReplica> replicas);
+  void report_claim(std::int64_t ordinal, const std::string& claim,
+                    const Result<ObjectPtr>& created) const;
+  void report_pod(std::int64_t ordinal, std::string_view error) const;
+  Next record(const Ref& collection, std::int64_t ordinal, const Result<ObjectPtr>& created);
+
+  const Context& context_;
+  const StatefulSetSnapshot& snapshot_;
+  appsv1::StatefulSet set_;
+  ReplicaRules rules_;
+  Outcome* outcome_;
+  SlowStart claims_{context_.client};
+  SlowStart pods_{context_.client};
+  std::set<std::int64_t> refused_;
+};
+
+// The others are races, which the next reconcile resolves.
+bool deserves_event(const Error& error) {
+  return !namespace_terminating(error) && error.code != Code::already_exists &&
+         error.code != Code::conflict;
+}
+
+Task<void> ReplicaCreator::create(std::span<const NewReplica> replicas) {
+  while (!replicas.empty()) {
+    const auto batch = replicas.first(std::min(pods_.batch_size(), replicas.size()));
+    replicas = replicas.subspan(batch.size());
+    if (co_await create_claims(batch) == Next::stop) break;
+    if (co_await create_pods(batch) == Next::stop) break;
+  }
+}
+
+Task<SlowStart::Next> ReplicaCreator::create_claims(std::span<const NewReplica> replicas) {
+  std::vector<std::pair<std::int64_t, corev1::PersistentVolumeClaim>> claims;
+  for (const NewReplica& replica : replicas) {
+    for (const auto claim_template : replica.claim_templates)
+      claims.emplace_back(replica.ordinal, claim_template);
+  }
+  const auto build = [&](std::size_t i) {
+    const auto& [ordinal, claim_template] = claims[i];
+    return create_write(resources::kPersistentVolumeClaims,
+                        rules_.new_claim(claim_template, ordinal));
+  };
+  const auto report = [&](std::size_t i, const Result<ObjectPtr>& created) {
+    const auto& [ordinal, claim_template] = claims[i];
+    report_claim(ordinal, rules_.claim_name(claim_template, ordinal), created);
+    return record(resources::kPersistentVolumeClaims, ordinal, created);
+  };
+  co_return co_await claims_.create(claims.size(), build, report);
+}
+
+Task<SlowStart::Next> ReplicaCreator::create_pods(std::span<const NewReplica> replicas) {
+  std::vector<const NewReplica*> pods;
+  for (const NewReplica& replica : replicas) {
+    if (replica.revision && !refused_.contains(replica.ordinal)) pods.push_back(&replica);
+  }
+  const auto build = [&](std::size_t i) {
+    return create_write(resources::kPods,
+                        rules_.new_pod(snapshot_.*pods[i]->revision, pods[i]->ordinal));
+  };
+  const auto report = [&](std::size_t i, const Result<ObjectPtr>& created) {
+    if (created || deserves_event(created.error()))
+      report_pod(pods[i]->ordinal, created ? "" : created.error().message);
+    return record(resources::kPods, pods[i]->ordinal, created);
+  };
+  co_return co_await pods_.create(pods.size(), build, report);
+}
+
+void ReplicaCreator::report_claim(std::int64_t ordinal, const std::string& claim,
+                                  const Result<ObjectPtr>& created) const {
+  const auto user = fmt::format("Pod {} in StatefulSet {}", rules_.pod_name(ordinal), set_.name());
+  if (created) {
+    context_.events->event(set_, "Normal", "SuccessfulCreate",
+                           fmt::format("Create Claim {} {} success", claim, user));
+  } else if (deserves_event(created.error())) {
+    const std::string& cause = created.error().message;
+    context_.events->event(
+        set_, "Warning", "FailedCreate",
+        fmt::format("Create Claim {} for {} failed error: {}", claim, user, cause));
+    report_pod(ordinal, fmt::format("failed to create PVC {}: {}", claim, cause));
+  }
+}
+
+void ReplicaCreator::report_pod(std::int64_t ordinal, std::string_view error) const {
+  const WorkloadEvent event =
+      stateful_pod_event(Write::Type::create, set_.name(), rules_.pod_name(ordinal), error);
+  context_.events->event(set_, event.type, event.reason, event.message);
+}
+
+SlowStart::Next ReplicaCreator::record(const Ref& collection, std::int64_t ordinal,
+                                       const Result<ObjectPtr>& created) {
+  if (created) {
+    outcome_->wrote(context_.informers->get(collection), **created);
+  } else {
+    refused_.insert(ordinal);
+    if (!namespace_terminating(created.error())) outcome_->retry = created.error();
+  }
+  return refused_.size() < 2 ? Next::proceed : Next::stop;
+}
+
 class StatefulSetController final : public LoopController {
  public:
   explicit StatefulSetController(Context context) : LoopController(context, "statefulset") {
@@ -46,9 +164,9 @@ class StatefulSetController final : public LoopController {
     return std::make_shared<StatefulTally>(std::move(set), std::move(selector), std::move(pods),
                                            std::move(find_claim));
   }
-  // These record errors in `outcome`. write_claims() removes from the plan what must wait.
-  Task<void> write_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan, Outcome* outcome);
-  Task<void> write_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
+  // These record errors in `outcome`. update_claims() removes from the plan what must wait.
+  Task<void> update_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan, Outcome* outcome);
+  Task<void> change_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan, Outcome* outcome);
   void report(appsv1::StatefulSet set, const WorkloadEvent& planned) const {
     event(set, planned.type, planned.reason, planned.message);
   }
@@ -114,9 +232,11 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   const std::int64_t desired = replicas_or_default(set->spec());
   outcome.pending = status->replicas() != desired || status->available_replicas() != desired ||
                     status->updated_replicas() != desired;
-  co_await write_claims(set, &plan, &outcome);
+  co_await update_claims(set, &plan, &outcome);
   for (const WorkloadEvent& planned : plan.events) report(*set, planned);
-  co_await write_pods(set, std::move(plan), &outcome);
+  ReplicaCreator creator(context_, snapshot, tally->find_claim(), &outcome);
+  co_await creator.create(plan.new_replicas);
+  co_await change_pods(set, std::move(plan), &outcome);
   retry_if_failed(co_await sets_.store_status(set, std::move(status), &outcome), &outcome);
   std::set<std::string> live{snapshot.current.name, snapshot.update.name};
   for (const RevisionPtr& revision : history.all) {
@@ -126,65 +246,43 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<void> StatefulSetController::write_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan,
-                                               Outcome* outcome) {
+Task<void> StatefulSetController::update_claims(Ptr<appsv1::StatefulSet> set, StatefulPlan* plan,
+                                                Outcome* outcome) {
   std::vector<Write> writes;
   std::vector<std::string> names;
-  for (ClaimDocument& claim : plan->new_claims) {
-    names.push_back(claim->name());
-    writes.push_back(create_write(claims_.ref(), std::move(claim)));
-  }
-  const std::size_t creations = writes.size();
   for (ClaimDocument& claim : plan->changed_claims) {
     // While another owner's pod has the name, the set must not take over its PVCs.
     const PodPtr user = pods_.resource().get(set->ns(), pod_of_claim(*set, claim->name()));
-    const auto collides = [&](const auto& pod) { return pod->name() == user->name(); };
-    if (user && is_controller_of(*set, *claim) && std::ranges::any_of(plan->new_pods, collides))
+    const auto collides = [&](const NewReplica& replica) {
+      return replica.revision && replica.ordinal == ordinal_of(set->name(), user->name());
+    };
+    if (user && is_controller_of(*set, *claim) && std::ranges::any_of(plan->new_replicas, collides))
       continue;
     names.push_back(claim->name());
     writes.push_back(update_write(claims_.ref(), std::move(claim)));
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  std::set<std::string> lacking;  // a missing PVC delays only its own pod
   for (std::size_t i = 0; i < results.size(); ++i) {
-    const std::string pod = pod_of_claim(*set, names[i]);
-    const std::string user = fmt::format("Pod {} in StatefulSet {}", pod, set->name());
     if (results[i]) {
       outcome->wrote(claims_.untyped(), **results[i]);
-      if (i >= creations) continue;
-      event(*set, "Normal", "SuccessfulCreate",
-            fmt::format("Create Claim {} {} success", names[i], user));
       continue;
     }
     const Error& error = results[i].error();
     if (namespace_terminating(error)) continue;
     outcome->retry = error;
-    if (i >= creations) {
-      *plan = StatefulPlan();  // no pod may be deleted while a PVC has the wrong owner
-      if (error.code == Code::conflict) continue;
-      const auto cause = fmt::format("could not update claim {}: {}", names[i], error.message);
-      report(*set, stateful_pod_event(Write::Type::update, set->name(), pod, cause));
-      continue;
-    }
-    lacking.insert(pod);
-    if (error.code == Code::already_exists) continue;
-    event(*set, "Warning", "FailedCreate",
-          fmt::format("Create Claim {} for {} failed error: {}", names[i], user, error.message));
-    const auto cause = fmt::format("failed to create PVC {}: {}", names[i], error.message);
-    report(*set, stateful_pod_event(Write::Type::create, set->name(), pod, cause));
+    *plan = StatefulPlan();  // no pod may be deleted while a PVC has the wrong owner
+    if (error.code == Code::conflict) continue;
+    const auto cause = fmt::format("could not update claim {}: {}", names[i], error.message);
+    const std::string pod = pod_of_claim(*set, names[i]);
+    report(*set, stateful_pod_event(Write::Type::update, set->name(), pod, cause));
   }
-  std::erase_if(plan->new_pods, [&](const auto& pod) { return lacking.contains(pod->name()); });
 }
 
-Task<void> StatefulSetController::write_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan,
-                                             Outcome* outcome) {
+Task<void> StatefulSetController::change_pods(Ptr<appsv1::StatefulSet> set, StatefulPlan plan,
+                                              Outcome* outcome) {
   const Informer& cache = pods_.resource().untyped();
   std::vector<Write> writes;
   std::vector<std::pair<Write::Type, std::string>> subjects;
-  for (Document<corev1::Pod>& pod : plan.new_pods) {
-    subjects.emplace_back(Write::Type::create, pod->name());
-    writes.push_back(create_write(cache.ref(), std::move(pod)));
-  }
   for (Document<corev1::Pod>& pod : plan.changed_pods) {
     subjects.emplace_back(Write::Type::update, pod->name());
     writes.push_back(update_write(cache.ref(), std::move(pod)));
@@ -205,7 +303,7 @@ Task<void> StatefulSetController::write_pods(Ptr<appsv1::StatefulSet> set, State
       const Error& error = results[i].error();
       if (namespace_terminating(error)) continue;
       outcome->retry = error;
-      if (error.code == Code::already_exists || error.code == Code::conflict) continue;
+      if (!deserves_event(error)) continue;
       cause = error.message;
     }
     report(*set, stateful_pod_event(subjects[i].first, set->name(), subjects[i].second, cause));

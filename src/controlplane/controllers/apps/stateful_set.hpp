@@ -21,13 +21,20 @@ struct StatefulSetSnapshot {
   std::vector<ClaimPtr> owned_claims;
 };
 
-// Actions in execution order: PVCs are created before their pod, and their owners are updated
-// before it is deleted.
+// What is to be created for one ordinal: first its PVCs, and then its pod.
+struct NewReplica {
+  std::int64_t ordinal;
+  std::vector<corev1::PersistentVolumeClaim>
+      claim_templates;  // views of the snapshot's StatefulSet
+  // The pod's revision. Null if only PVCs are to be created.
+  TemplateRevision StatefulSetSnapshot::*revision = nullptr;
+};
+
+// Actions in execution order: the owners of PVCs are updated before their pod is deleted.
 struct StatefulPlan {
-  std::vector<ClaimDocument> new_claims;
   std::vector<ClaimDocument> changed_claims;
   std::vector<WorkloadEvent> events;
-  std::vector<Document<corev1::Pod>> new_pods;
+  std::vector<NewReplica> new_replicas;
   std::vector<Document<corev1::Pod>> changed_pods;
   std::vector<PodPtr> removed_pods;
   Document<appsv1::StatefulSetStatus> status;  // equal to the current one if nothing changed

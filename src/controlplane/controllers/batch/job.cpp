@@ -152,7 +152,8 @@ Task<Result<void>> JobController::change_pods(Ptr<batchv1::Job> job, JobPlan* pl
       co_await remove_job_finalizers(context_.client, pods_.resource(), plan->uncounted, outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan->uncounted), outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan->removed), outcome));
-  co_return co_await control_.create(*job, std::move(plan->created), outcome);
+  const auto build = [&](std::size_t i) { return job_pod(*job, plan->created[i]); };
+  co_return co_await control_.create(*job, plan->created.size(), build, outcome);
 }
 
 Task<Result<void>> JobController::store_counts(Ptr<batchv1::Job> job, JobPlan plan,

@@ -52,12 +52,21 @@ struct JobFailures {
   WallTime last{};
 };
 
+// What distinguishes a pod to be created from the Job's other pods.
+struct NewJobPod {
+  std::optional<std::int64_t> index;
+  // Of the earlier pods of that index, with backoffLimitPerIndex.
+  std::int64_t failures = 0;
+  std::int64_t ignored_failures = 0;
+};
+Document<corev1::Pod> job_pod(batchv1::Job job, const NewJobPod& planned);
+
 struct JobPlan {
   // In the order to be carried out. `uncounted` pods lose their finalizer before they are deleted,
   // so that a scale-down is no failure; `removed` ones are deleted as they are.
   std::vector<PodPtr> uncounted;
   std::vector<PodPtr> removed;
-  std::vector<Document<corev1::Pod>> created;
+  std::vector<NewJobPod> created;
   bool waits_for_scheduler = false;     // see unscheduled_headroom()
   Document<batchv1::JobStatus> status;  // equal to the current one if nothing changed
   std::vector<PodPtr> released;         // finalizers to remove once the status is written

@@ -66,8 +66,7 @@ class JobPlanner {
   void mark_terminating(std::span<const PodPtr> pods);
   void create_pods(std::int64_t count);
   void create_indexed_pods(std::int64_t count);
-  Document<corev1::Pod> new_pod() const;
-  Document<corev1::Pod> new_indexed_pod(std::int64_t index) const;
+  NewJobPod new_indexed_pod(std::int64_t index) const;
   void release_pods();
   void record_finished(const JobPod& pod);
   void record_suspension();
@@ -275,7 +274,7 @@ void JobPlanner::manage_replicas() {
   if (missing <= 0) return;
   const std::int64_t headroom = unscheduled_headroom(spec_, counts_.unscheduled);
   plan_.waits_for_scheduler = headroom == 0;
-  if (headroom > 0) create_pods(std::min({missing, headroom, burst_size(spec_, kBurst)}));
+  if (headroom > 0) create_pods(std::min({missing, headroom, kBurst}));
 }
 
 std::int64_t JobPlanner::desired_active() const {
@@ -308,7 +307,7 @@ void JobPlanner::create_pods(std::int64_t count) {
   const Duration left = remaining_backoff(plan_.failures, now_);
   if (!per_index_ && left > Duration{}) return requeue_after(left);
   if (indexed_) return create_indexed_pods(count);
-  plan_.created.assign(static_cast<std::size_t>(count), new_pod());
+  plan_.created.resize(static_cast<std::size_t>(count));
 }
 
 void JobPlanner::create_indexed_pods(std::int64_t count) {
@@ -331,41 +330,11 @@ void JobPlanner::create_indexed_pods(std::int64_t count) {
   }
 }
 
-Document<corev1::Pod> JobPlanner::new_pod() const {
-  Document<corev1::Pod> pod = pod_from_template(job_, spec_.template_());
-  if (!has_job_finalizer(*pod)) pod.edit().metadata().finalizers().add(kJobFinalizer);
-  return pod;
-}
-
-Document<corev1::Pod> JobPlanner::new_indexed_pod(std::int64_t index) const {
-  Document<corev1::Pod> pod = new_pod();
-  const std::string number = fmt::to_string(index);
-  const std::string tail = "-" + number + "-";
-  const auto spec = pod.edit().spec();
-  spec.set_hostname(job_.name() + "-" + number);
-  const std::string path = std::string("metadata.labels['") + kIndexLabel + "']";
-  const auto is_index_variable = [](corev1::EnvVar env) { return env.name() == kIndexVariable; };
-  for (const auto& list : {spec.init_containers(), spec.containers()}) {
-    for (const auto container : list.items()) {
-      if (std::ranges::any_of(container.view().env(), is_index_variable)) continue;
-      container.env().add().set_name(kIndexVariable).value_from().field_ref().set_field_path(path);
-    }
-  }
-  const auto metadata = pod.edit().metadata();
-  metadata.set_generate_name(job_.name().substr(0, kMaxPrefixLength - tail.size()) + tail);
-  metadata.labels().set(kIndexLabel, number);
-  const auto annotations = metadata.annotations();
-  annotations.set(kIndexLabel, number);
-  if (!per_index_) return pod;
-  std::int64_t failures = 0;
-  std::int64_t ignored = 0;
-  if (const auto last = last_failed_.find(index); last != last_failed_.end()) {
-    failures = last->second->earlier_failures;
-    ignored = last->second->earlier_ignored;
-    ++(is_ignored(*last->second) ? ignored : failures);
-  }
-  annotations.set(kFailureCount, fmt::to_string(failures));
-  if (ignored > 0) annotations.set(kIgnoredCount, fmt::to_string(ignored));
+NewJobPod JobPlanner::new_indexed_pod(std::int64_t index) const {
+  const auto last = last_failed_.find(index);
+  if (last == last_failed_.end()) return {index};
+  NewJobPod pod{index, last->second->earlier_failures, last->second->earlier_ignored};
+  ++(is_ignored(*last->second) ? pod.ignored_failures : pod.failures);
   return pod;
 }
 
@@ -450,6 +419,34 @@ void JobPlanner::set_job_condition(const api::ConditionUpdate& condition) {
 }
 
 }  // namespace
+
+Document<corev1::Pod> job_pod(batchv1::Job job, const NewJobPod& planned) {
+  Document<corev1::Pod> pod = pod_from_template(job, job.spec().template_());
+  if (!has_job_finalizer(*pod)) pod.edit().metadata().finalizers().add(kJobFinalizer);
+  if (!planned.index) return pod;
+  const std::string number = fmt::to_string(*planned.index);
+  const std::string tail = "-" + number + "-";
+  const auto spec = pod.edit().spec();
+  spec.set_hostname(job.name() + "-" + number);
+  const std::string path = std::string("metadata.labels['") + kIndexLabel + "']";
+  const auto is_index_variable = [](corev1::EnvVar env) { return env.name() == kIndexVariable; };
+  for (const auto& list : {spec.init_containers(), spec.containers()}) {
+    for (const auto container : list.items()) {
+      if (std::ranges::any_of(container.view().env(), is_index_variable)) continue;
+      container.env().add().set_name(kIndexVariable).value_from().field_ref().set_field_path(path);
+    }
+  }
+  const auto metadata = pod.edit().metadata();
+  metadata.set_generate_name(job.name().substr(0, kMaxPrefixLength - tail.size()) + tail);
+  metadata.labels().set(kIndexLabel, number);
+  const auto annotations = metadata.annotations();
+  annotations.set(kIndexLabel, number);
+  if (!job.spec().has_backoff_limit_per_index()) return pod;
+  annotations.set(kFailureCount, fmt::to_string(planned.failures));
+  if (planned.ignored_failures > 0)
+    annotations.set(kIgnoredCount, fmt::to_string(planned.ignored_failures));
+  return pod;
+}
 
 JobPlan plan_job(batchv1::Job job, const JobTally& pods, JobFailures failures, WallTime now) {
   JobPlanner planner(job, pods, failures, now);

@@ -90,9 +90,9 @@ bool pod_done(corev1::Pod pod) {
 // The actions that a pod's ResourceClaims require.
 struct PodClaimsPlan {
   struct Missing {
-    std::string entry;              // its name in the pod's spec
-    Document<ResourceClaim> claim;  // to be created
-    std::string replaces;           // the claim that the pod's status names, or ""
+    std::string entry;  // its name in the pod's spec
+    Ptr<ResourceClaimTemplate> source;
+    std::string replaces;  // the claim that the pod's status names, or ""
   };
   std::vector<Missing> create;
   // Entry -> claim, for those not yet in the pod's status.
@@ -146,9 +146,8 @@ PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& 
       plan.found.emplace_back(entry_name, of_entry.front()->name());
     } else if (const auto claim_template = find_template(template_name)) {
       if (memory.exceeded()) continue;
-      plan.create.push_back(
-          {entry_name, claim_from(pod, entry_name, claim_template->spec()), *name});
-      memory.spend(plan.create.back().claim.json().footprint());
+      plan.create.push_back({entry_name, claim_template, *name});
+      memory.spend(claim_template.object()->json().size());
     } else {
       plan.no_template.emplace_back(entry_name, template_name);
     }
@@ -251,14 +250,18 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
   for (const auto& claim : plan.duplicates) {
     retry_if_failed(co_await claims_.remove(claim, &outcome), &outcome);
   }
-  for (PodClaimsPlan::Missing& missing : plan.create) {
-    const auto created = co_await claims_.create(std::move(missing.claim), &outcome);
+  for (const PodClaimsPlan::Missing& missing : plan.create) {
+    const auto created =
+        co_await claims_.create(claim_from(*pod, missing.entry, missing.source->spec()), &outcome);
     if (created) {
       plan.found.emplace_back(missing.entry, (*created)->name());
-    } else if (!namespace_terminating(created.error())) {
+      continue;
+    }
+    if (!namespace_terminating(created.error())) {
       report_error(*pod, missing.entry, "create ResourceClaim : " + created.error().message);
       outcome.retry = created.error();
     }
+    break;  // as upstream: the pod cannot start without this claim
   }
   if (!plan.found.empty()) {
     retry_if_failed(co_await record_claims(pod, &plan, &outcome), &outcome);

@@ -1,6 +1,5 @@
 #include "network/endpoint_plan.hpp"
 
-#include "burst.hpp"
 #include "skiff/lib/base/budget.hpp"
 
 namespace skiff::controllers {
@@ -257,7 +256,8 @@ class EndpointPlanner {
   std::vector<Document<EndpointSlice>> new_slices_;  // without metadata
   std::vector<Draft> spare_;                         // slices that are no longer needed
   SliceChanges out_;
-  Budget copies_{kBurstBytes};
+  static constexpr std::size_t kMaxCopiedBytes = 16U << 20U;
+  Budget copies_{kMaxCopiedBytes};
 };
 
 }  // namespace

@@ -7,6 +7,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/memory.hpp"
+#include "writes.hpp"
 
 namespace large_workload_test {
 
@@ -171,6 +172,49 @@ TEST_CASE("pods are created in batches that double, until one is refused") {
   for (const auto& [batch, size] : by_batch) sizes.push_back(size);
   sizes.resize(10);
   CHECK(sizes == std::vector{1, 2, 4, 8, 16, 32, 50, 50, 1, 1});
+}
+
+TEST_CASE("objects are built one batch at a time, and large ones in small batches") {
+  Cluster c;
+  std::size_t built = 0, reported = 0, most_held = 0;
+  const auto build = [&](std::size_t i) {
+    most_held = std::max(most_held, ++built - reported);
+    Document<corev1::Pod> large;
+    large.edit().metadata().set_namespace("a").set_name(fmt::format("p{}", i));
+    large.edit().spec().set_hostname(std::string(400'000, 'x'));
+    return create_write(resources::kPods, std::move(large));
+  };
+  const auto report = [&](std::size_t, const Result<ObjectPtr>&) {
+    return ++reported == 11 ? SlowStart::Next::stop : SlowStart::Next::proceed;
+  };
+  SlowStart batches(&c.api);
+  const auto create = [&]() -> Task<void> { co_await batches.create(500, build, report); };
+  test::Tasks tasks(c.loop);
+  tasks.group.spawn("create", create());
+  c.loop.run(1s);
+  CHECK(most_held == 3);
+  CHECK(built == 1 + 2 + 3 + 3 + 3);
+  CHECK(reported == built);
+}
+
+TEST_CASE("a parallel StatefulSet stops at the second pod that is refused") {
+  Cluster c;
+  c.create_set(500, "");
+  c.patch(kSet, "spec: {volumeClaimTemplates: [{metadata: {name: data}}]}");
+  std::map<std::string, int> attempts;
+  std::string refused = "pods";
+  SECTION("itself") {}
+  SECTION("for its PVC") { refused = "persistentvolumeclaims"; }
+  c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    ++attempts[at.resource];
+    if (at.resource == refused) return Error{Code::forbidden, "exceeded quota"};
+    return std::nullopt;
+  };
+  const test::Manager manager(c.loop, c.api, {"statefulset"});
+  c.loop.run(1ms);
+  CHECK(attempts[refused] >= 2);
+  CHECK(attempts[refused] <= 6);  // the status write causes a second reconcile
+  CHECK(c.api.all(kClaims).size() <= 3);
 }
 
 TEST_CASE("a workload adopts many pods in small batches, even if one of them is refused") {

@@ -70,8 +70,11 @@ struct World {
   }
 
   void apply(const StatefulPlan& plan) {
-    for (const auto& created : plan.new_pods) {
-      Value pod = created.json();
+    const StatefulSetSnapshot from = snapshot();
+    const FindClaim no_claims;
+    const ReplicaRules rules(*from.set, no_claims);
+    for (const NewReplica& created : plan.new_replicas) {
+      Value pod = rules.new_pod(from.*created.revision, created.ordinal).json();
       const auto ordinal = ordinal_of("db", pod["metadata"]["name"].as_string());
       REQUIRE(ordinal);
       REQUIRE_FALSE(pods.contains(*ordinal));
@@ -97,11 +100,11 @@ void check(const World& w, const StatefulPlan& plan) {
   std::int64_t away = 0;
   for (std::int64_t i = w.start; i < w.start + w.replicas; ++i) away += w.healthy(i) ? 0 : 1;
   if (w.ordered) {
-    REQUIRE(plan.new_pods.size() + plan.removed_pods.size() <=
+    REQUIRE(plan.new_replicas.size() + plan.removed_pods.size() <=
             static_cast<std::size_t>(std::max<std::int64_t>(1, w.unavailable)));
-    for (const auto& pod : plan.new_pods) {
-      const auto ordinal = *ordinal_of("db", pod->name());
-      for (std::int64_t below = w.start; below < ordinal; ++below) REQUIRE(w.healthy(below));
+    for (const NewReplica& created : plan.new_replicas) {
+      for (std::int64_t below = w.start; below < created.ordinal; ++below)
+        REQUIRE(w.healthy(below));
     }
   }
   std::int64_t updated = 0;
@@ -138,7 +141,7 @@ void settle(World& w) {
     if (!w.on_delete && ordinal - w.start >= w.partition) REQUIRE(revision == w.update);
   }
   const StatefulPlan plan = w.plan(w.snapshot());
-  REQUIRE(plan.new_pods.empty());
+  REQUIRE(plan.new_replicas.empty());
   REQUIRE(plan.removed_pods.empty());
   REQUIRE(plan.status->ready_replicas() == w.replicas);
 }
@@ -214,15 +217,11 @@ TEST_CASE("a rollback gives the old revision a new number") {
 TEST_CASE("the size of a StatefulSet plan does not depend on the replica count") {
   World w;
   w.replicas = w.start = w.unavailable = 2'000'000'000;
-  CHECK(w.plan(w.snapshot()).new_pods.size() == 1);
+  CHECK(w.plan(w.snapshot()).new_replicas.size() == 1);
   w.ordered = false;
   for (int i = 0; i < 2; ++i) w.apply(w.plan(w.snapshot()));
   REQUIRE(w.pods.size() == 1000);
   CHECK(w.pods.rbegin()->first == w.start + 999);
-
-  StatefulSetSnapshot large = w.snapshot();
-  large.update.pod_template.edit().spec().set_node_name(std::string(1 << 20, 'x'));
-  CHECK(w.plan(large).new_pods.size() == 16);
 }
 
 }  // namespace stateful_plan_test

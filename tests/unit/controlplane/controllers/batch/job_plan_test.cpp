@@ -60,7 +60,7 @@ class World {
     }
     for (const auto& pod : plan.created) {
       if (stops()) return;
-      make(pod.json());
+      make(job_pod(*job(), pod).json());
     }
     REQUIRE(running() <= spec_["parallelism"].as_int());
     if (stops()) return;
