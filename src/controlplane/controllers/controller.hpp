@@ -59,6 +59,15 @@ inline void retry_if_failed(const ResultBase& written, Outcome* outcome) {
   if (!written) outcome->retry = written.error();
 }
 
+// A large template is normally indexed on first use, which can take several times its size. When
+// that happens in a reconcile, the API server has by then admitted more objects than fit into the
+// memory. So the controller that reads the templates of `cache` has them indexed as they arrive.
+inline void index_on_arrival(Informer& cache) {
+  cache.add_handler([](const ObjectPtr&, const ObjectPtr& current) {
+    if (current) (void)current->root().footprint();
+  });
+}
+
 // Returns null if the options or the Kubernetes release leave the controller nothing to do.
 using ControllerFactory = std::unique_ptr<Controller>(Context context, const Options& options);
 

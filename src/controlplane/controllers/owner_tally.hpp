@@ -24,8 +24,10 @@ class OwnerTally : public PodTally {
            owner.spec().selector() == owner_->spec().selector() && has_same_inputs(owner);
   }
 
-  // The version for which the tally was built. Read only the fields that applies_to() compares.
+  // A version that the tally applies to. Read only the fields that applies_to() compares, and keep
+  // no view of it.
   Owner owner() const { return *owner_; }
+  void set_owner(Ptr<Owner> owner) { owner_ = std::move(owner); }
   const api::LabelSelector& selector() const { return selector_; }
   // The pods to adopt or release. They are not counted.
   std::vector<PodPtr> to_claim() const {
@@ -67,8 +69,8 @@ class OwnerTallies {
       std::function<TallyPtr(OwnerPtr owner, api::LabelSelector, std::vector<PodPtr> pods)>;
 
   // `pods` must outlive this object.
-  OwnerTallies(LoopController& loop, ControllerRefManager<corev1::Pod>& pods,
-               Factory make = construct)
+  OwnerTallies(LoopController& loop, const CachedResource<typename Tally::Owner>& owners,
+               ControllerRefManager<corev1::Pod>& pods, Factory make = construct)
       : pods_(pods),
         make_(std::move(make)),
         examined_(examined_objects(loop.context().env, std::string(loop.name()))),
@@ -77,6 +79,13 @@ class OwnerTallies {
       if (tallies_.empty()) return;
       if (previous) record(*previous, current);
       if (current) record(*current, current);
+    });
+    // A replaced version takes as much memory as the current one, so no tally keeps it.
+    loop.on_change(owners, [this](const OwnerPtr&, const OwnerPtr& current) {
+      const TallyPtr tally = current ? find(current->key()) : nullptr;
+      if (!tally) return;
+      if (!tally->applies_to(*current)) return erase(current->key());
+      tally->set_owner(current);
     });
   }
 

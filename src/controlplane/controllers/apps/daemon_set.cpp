@@ -20,6 +20,7 @@ std::string revision_hash(appsv1::ControllerRevision revision) {
 class DaemonSetController final : public LoopController {
  public:
   explicit DaemonSetController(Context context) : LoopController(context, "daemonset") {
+    index_on_arrival(sets_.untyped());
     pods_.reconciles_owners();
     on_change(sets_, [this](const SetPtr& previous, const SetPtr& current) {
       const NamespacedName key = (current ? current : previous)->key();
@@ -56,7 +57,7 @@ class DaemonSetController final : public LoopController {
   ControllerRefManager<corev1::Pod> pods_{*this, sets_};
   Revisions<appsv1::DaemonSet> revisions_{*this, sets_, kRevisionLabel};
   PodControl control_{context_};
-  OwnerTallies<DaemonTally> tallies_{*this, pods_,
+  OwnerTallies<DaemonTally> tallies_{*this, sets_, pods_,
                                      std::bind_front(&DaemonSetController::new_tally, this)};
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
 };

@@ -19,6 +19,7 @@ struct SyncContext {
 class DeploymentController final : public LoopController {
  public:
   explicit DeploymentController(Context context) : LoopController(context, "deployment") {
+    index_on_arrival(deployments_.untyped());
     index_by_controller(pods_.untyped());
     watches<corev1::Pod>([this](auto pod) { return recreating_deployment(pod); },
                          [](auto, auto pod) { return !pod.is_set() || api::is_pod_terminal(pod); });

@@ -19,6 +19,7 @@ class ReplicaSetController final : public LoopController {
         sets_(*context.client, owners.untyped()),
         pods_(*this, owners, kMaxStatusDelay) {
     index_by_controller(sets_.untyped());
+    index_on_arrival(sets_.untyped());
     pods_.reconciles_owners();
   }
 
@@ -36,7 +37,7 @@ class ReplicaSetController final : public LoopController {
   CachedResource<appsv1::ReplicaSet> sets_;
   ControllerRefManager<corev1::Pod> pods_;
   PodControl control_{context_};
-  OwnerTallies<ReplicaTally> tallies_{*this, pods_};
+  OwnerTallies<ReplicaTally> tallies_{*this, sets_, pods_};
 };
 
 Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {

@@ -54,7 +54,9 @@ class Revisions {
  public:
   Revisions(LoopController& loop, const client::TypedInformer<Owner>& owners,
             std::string hash_label)
-      : hash_label_(std::move(hash_label)), revisions_(loop, owners) {}
+      : hash_label_(std::move(hash_label)), revisions_(loop, owners) {
+    index_on_arrival(revisions_.resource().untyped());
+  }
 
   // Adopts, creates and renumbers revisions, so that the newest has the current template.
   Task<Result<History>> sync(Ptr<Owner> owner, Outcome* outcome);

@@ -140,6 +140,7 @@ class StatefulSetController final : public LoopController {
       for (const auto owner : claim.metadata().owner_references()) uids.push_back(owner.uid());
       return uids;
     });
+    index_on_arrival(sets_.untyped());
     pods_.reconciles_owners();
     on_change(claims_, [this](const ClaimPtr& previous, const ClaimPtr& current) {
       const auto inputs = [](corev1::PersistentVolumeClaim claim) {
@@ -175,7 +176,7 @@ class StatefulSetController final : public LoopController {
   CachedResource<corev1::PersistentVolumeClaim> claims_ = resource<corev1::PersistentVolumeClaim>();
   ControllerRefManager<corev1::Pod> pods_{*this, sets_, kMaxStatusDelay};
   Revisions<appsv1::StatefulSet> revisions_{*this, sets_, "controller.kubernetes.io/hash"};
-  OwnerTallies<StatefulTally> tallies_{*this, pods_,
+  OwnerTallies<StatefulTally> tallies_{*this, sets_, pods_,
                                        std::bind_front(&StatefulSetController::new_tally, this)};
 };
 

@@ -18,6 +18,7 @@ class CronJobController final : public LoopController {
         edited_[current->key()] = now();
       }
     });
+    index_on_arrival(crons_.untyped());
     on_change(jobs_.resource(), [this](const auto& previous, const auto& current) {
       const batchv1::Job job = current ? *current : *previous;
       edited_.erase(NamespacedName{job.ns(), api::controller_of(job).name()});

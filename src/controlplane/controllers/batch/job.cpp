@@ -77,6 +77,7 @@ class OrphanPodController final : public LoopController {
 class JobController final : public LoopController {
  public:
   explicit JobController(Context context) : LoopController(context, "job") {
+    index_on_arrival(jobs_.untyped());
     pods_.reconciles_owners();
   }
 
@@ -95,7 +96,7 @@ class JobController final : public LoopController {
   CachedResource<batchv1::Job> jobs_ = cached_jobs(context_);
   ControllerRefManager<corev1::Pod> pods_{*this, jobs_, kMaxStatusDelay, kJobFinalizer};
   PodControl control_{context_};
-  OwnerTallies<JobTally> tallies_{*this, pods_};
+  OwnerTallies<JobTally> tallies_{*this, jobs_, pods_};
   std::map<NamespacedName, std::pair<std::string, JobFailures>> failures_;  // with the Job's UID
   OrphanPodController orphans_{context_};
 };

@@ -196,6 +196,7 @@ class PodClaimController final : public LoopController {
       if (!owner.is_set()) return {};
       return {owner.uid()};
     });
+    index_on_arrival(templates_.untyped());
     // A claim that is deleted while its pod exists is recreated.
     watches<ResourceClaim>(
         [this](auto claim) { return pods_.by_index(kPodsByDeviceClaim, claim.key().to_string()); });

@@ -217,6 +217,22 @@ TEST_CASE("a parallel StatefulSet stops at the second pod that is refused") {
   CHECK(c.api.all(kClaims).size() <= 3);
 }
 
+TEST_CASE("a tally does not keep an old version of its workload in memory") {
+  Cluster c;
+  c.create_set(1, "");
+  test::Manager manager(c.loop, c.api, {"statefulset"});
+  std::vector<std::weak_ptr<const api::Object>> replaced;
+  manager.informers.get(resources::kStatefulSets).add_handler([&](auto& previous, auto&) {
+    if (previous) replaced.push_back(previous);
+  });
+  c.loop.run(5s);
+  REQUIRE_FALSE(replaced.empty());
+  // The fake may hold each version for its watches, so compare with a later one.
+  c.patch(kSet, "metadata: {labels: {a: b}}");
+  c.loop.run(5s);
+  CHECK(replaced.front().use_count() == replaced.back().use_count());
+}
+
 TEST_CASE("a workload adopts many pods in small batches, even if one of them is refused") {
   constexpr int kCount = 1000;
   Cluster c;
