@@ -10,6 +10,11 @@ namespace skiff::client {
 namespace {
 
 constexpr Backoff kRetryBackoff(5ms, 1000s);
+// Upstream's limit for all retries of a queue: 10 per second after a burst of 100. Here each
+// namespace has its own, and it spares the first retries, which usually follow a stale read.
+constexpr Duration kRetryInterval = 100ms;
+constexpr int kRetryBurst = 100;
+constexpr unsigned kUnlimitedRetries = 2;
 constexpr Duration kClockStep = 1s;  // smaller steps of the wall clock are ignored
 
 // The names upstream's workqueue exports, so that existing dashboards read them.
@@ -60,6 +65,7 @@ struct WorkQueue::State {
   std::map<Key, TimePoint> delayed;         // earliest ready time per key
   std::set<std::pair<TimePoint, Key>> due;  // the same by time
   std::map<Key, unsigned> failures;
+  std::map<std::string, TimePoint> last_retry_slot;  // of the namespaces in `failures`
   std::set<Key> resyncs;
   bool has_timer_waiter = false;  // a task in get() sleeps until the first of `due`
   bool shut_down = false;
@@ -89,6 +95,16 @@ struct WorkQueue::State {
     delayed[key] = when;
     due.emplace(when, key);
     if (due.begin()->second == key) changed.notify();  // the task with the timer must wake earlier
+  }
+  // Returns the time until the namespace's next free slot, which is negative within a burst.
+  Duration take_retry_slot(const std::string& ns) {
+    const TimePoint now = env.clock->now();
+    const TimePoint earliest = now - kRetryBurst * kRetryInterval;
+    TimePoint& slot = last_retry_slot.try_emplace(ns, earliest).first->second;
+    // A key that fails again before its retry takes another slot, but needs only one.
+    slot = std::clamp(slot + kRetryInterval, earliest + kRetryInterval,
+                      now + std::ssize(failures) * kRetryInterval);
+    return slot - now;
   }
   Duration current_wall_offset() const {
     return env.clock->wall().time_since_epoch() - env.clock->now().time_since_epoch();
@@ -137,12 +153,18 @@ void WorkQueue::add_after(api::NamespacedName key, Duration delay) {
 
 void WorkQueue::add_rate_limited(api::NamespacedName key) {
   const unsigned failures = state_->failures[key]++;
-  const Duration delay = kRetryBackoff.after(failures + 1);
+  Duration delay = kRetryBackoff.after(failures + 1);
+  if (failures >= kUnlimitedRetries) delay = std::max(delay, state_->take_retry_slot(key.ns));
   if (state_->metrics.retries != nullptr) state_->metrics.retries->add();
   add_after(std::move(key), delay);
 }
 
-void WorkQueue::forget(const api::NamespacedName& key) { state_->failures.erase(key); }
+void WorkQueue::forget(const api::NamespacedName& key) {
+  if (state_->failures.erase(key) == 0) return;
+  const auto other = state_->failures.lower_bound({key.ns, ""});
+  if (other == state_->failures.end() || other->first.ns != key.ns)
+    state_->last_retry_slot.erase(key.ns);
+}
 
 Task<std::optional<api::NamespacedName>> WorkQueue::get() {
   const std::shared_ptr<State> state = state_;  // the queue may be destroyed while a task waits

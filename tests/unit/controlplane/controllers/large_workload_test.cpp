@@ -217,6 +217,29 @@ TEST_CASE("a parallel StatefulSet stops at the second pod that is refused") {
   CHECK(c.api.all(kClaims).size() <= 3);
 }
 
+TEST_CASE("the refused workloads of a namespace are retried ten times a second") {
+  Cluster c;
+  std::map<std::string, int> attempts;
+  c.api.check_admission = [&](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource != "pods") return std::nullopt;
+    ++attempts[at.ns];
+    return Error{Code::forbidden, "exceeded quota"};
+  };
+  const auto create = [&c](const std::string& ns, int i) {
+    c.create(resources::kReplicaSets.in(ns),
+             fmt::format("{{apiVersion: apps/v1, kind: ReplicaSet, metadata: {{name: r{}}}, spec: "
+                         "{{selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: "
+                         "{{a: b}}}}}}}}}}",
+                         i));
+  };
+  for (int i = 0; i < 200; ++i) create("a", i);
+  create("b", 0);
+  const test::Manager manager(c.loop, c.api, {"replicaset"});
+  c.loop.run(10s);
+  CHECK(attempts["a"] <= 200 * 4 + 100 + 100);
+  CHECK(attempts["b"] >= 10);
+}
+
 TEST_CASE("a tally does not keep an old version of its workload in memory") {
   Cluster c;
   c.create_set(1, "");
