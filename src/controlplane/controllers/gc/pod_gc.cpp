@@ -5,6 +5,7 @@
 #include "node/node_plan.hpp"
 #include "pod_index.hpp"
 #include "pod_tally.hpp"
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "writes.hpp"
 
@@ -13,8 +14,6 @@ namespace {
 
 // A node may be deleted and come back under its name, as on a reinstallation.
 constexpr Duration kNodeGracePeriod = 40s;
-// Of the memory limit. A finished pod needs a small part of that, also with its Job and Events.
-constexpr std::size_t kMemoryPerFinishedPod = 256U << 10U;
 const NamespacedName kFinishedPodsKey{"", "finished pods"};
 
 bool out_of_service(corev1::Node node) {
@@ -34,6 +33,75 @@ FinishedPodRank finished_pod_rank(corev1::Pod pod) {
   return {!evicted, created_at(pod), pod.key()};
 }
 
+// How much of the memory limit a finished pod counts for. It needs a small part of that, also with
+// its Job and Events.
+std::uint64_t memory_cost(const PodPtr& pod) {
+  return std::max<std::uint64_t>(256U << 10U, 8 * std::uint64_t{pod.object()->json().size()});
+}
+
+// The pods that count against the thresholds.
+class FinishedPods {
+ public:
+  void insert(const PodPtr& pod) {
+    if (!pods_[pod->ns()].emplace(finished_pod_rank(*pod), memory_cost(pod)).second) return;
+    count_.add(pod->ns(), 1);
+    memory_.add(pod->ns(), memory_cost(pod));
+  }
+  void erase(const FinishedPodRank& rank);
+  bool exceed(std::uint64_t count, std::uint64_t memory) const {
+    return count_.total > count || memory_.total > memory;
+  }
+  // The pods to delete so that the rest fit. They are from the namespaces that hold the most.
+  std::vector<FinishedPodRank> excess(std::uint64_t count, std::uint64_t memory) const;
+
+ private:
+  struct Usage {
+    void add(const std::string& ns, std::uint64_t amount) {
+      held[ns] += amount;
+      total += amount;
+    }
+    void subtract(const std::string& ns, std::uint64_t amount) {
+      if ((held[ns] -= amount) == 0) held.erase(ns);
+      total -= amount;
+    }
+    Holdings held;
+    std::uint64_t total = 0;
+  };
+
+  std::map<std::string, std::map<FinishedPodRank, std::uint64_t>> pods_;  // with memory_cost()
+  Usage count_;
+  Usage memory_;
+};
+
+void FinishedPods::erase(const FinishedPodRank& rank) {
+  const std::string& ns = std::get<NamespacedName>(rank).ns;
+  auto& pods = pods_[ns];
+  if (const auto erased = pods.extract(rank)) {
+    count_.subtract(ns, 1);
+    memory_.subtract(ns, erased.mapped());
+  }
+  if (pods.empty()) pods_.erase(ns);
+}
+
+// Memory comes first. The deletions for it lead to another call if there are still too many pods.
+std::vector<FinishedPodRank> FinishedPods::excess(std::uint64_t count, std::uint64_t memory) const {
+  if (!exceed(count, memory)) return {};
+  const bool by_memory = memory_.total > memory;
+  const std::uint64_t amount = by_memory ? memory_.total - memory : count_.total - count;
+  std::map<FinishedPodRank, std::uint64_t> candidates;  // with what each frees
+  for (const auto& [ns, loss] : fair_losses((by_memory ? memory_ : count_).held, amount)) {
+    auto pod = pods_.at(ns).begin();
+    for (std::uint64_t freed = 0; freed < loss; ++pod)
+      freed += candidates[pod->first] = by_memory ? pod->second : 1;
+  }
+  // Namespaces that hold equally much are all among the losers, even if one pod is enough.
+  std::vector<FinishedPodRank> chosen;
+  auto next = candidates.begin();
+  for (std::uint64_t freed = 0; freed < amount; freed += next++->second)
+    chosen.push_back(next->first);
+  return chosen;
+}
+
 class PodGcController final : public LoopController {
  public:
   PodGcController(Context context, std::size_t limit)
@@ -50,27 +118,26 @@ class PodGcController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  std::size_t threshold() const {
-    return std::min(limit_, MemoryMonitor::limit() / kMemoryPerFinishedPod);
-  }
   void pod_changed(const PodPtr& previous, const PodPtr& current);
   Task<Result<Outcome>> delete_excess_finished();
+  void explain_loss(const std::string& ns) const;
   Task<Result<Outcome>> force_delete(PodPtr pod, bool node_is_gone);
 
   std::size_t limit_;
   CachedResource<corev1::Node> nodes_ = resource<corev1::Node>();
   CachedResource<corev1::Pod> pods_ = resource<corev1::Pod>();
   metrics::Counter& examined_ = examined_objects(context_.env, "podgc");
-  std::set<FinishedPodRank> finished_;
+  FinishedPods finished_;
 };
 
 void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current) {
   if (counts_as_finished(previous)) finished_.erase(finished_pod_rank(*previous));
-  if (!current) return;
-  if (counts_as_finished(current)) {
-    finished_.insert(finished_pod_rank(*current));
-    if (limit_ > 0 && finished_.size() > threshold()) enqueue(kFinishedPodsKey);
+  if (counts_as_finished(current)) finished_.insert(current);
+  if (limit_ > 0 && (counts_as_finished(previous) || counts_as_finished(current)) &&
+      finished_.exceed(limit_, MemoryMonitor::limit())) {
+    enqueue(kFinishedPodsKey);
   }
+  if (!current) return;
   const auto& node = current->spec().node_name();
   if (node.empty()) {
     if (!current->deleting()) return;
@@ -120,20 +187,16 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gon
   co_return outcome;
 }
 
-// Deletes finished pods until threshold() are left.
 Task<Result<Outcome>> PodGcController::delete_excess_finished() {
   Outcome outcome;
   std::vector<PodPtr> finished;
-  const std::size_t kept = threshold();
-  for (auto at = finished_.begin(); finished_.size() > kept + finished.size();) {
-    PodPtr pod = pods_.get(std::get<NamespacedName>(*at));
-    // The events of a quarantined pod are skipped.
-    if (!counts_as_finished(pod)) {
-      at = finished_.erase(at);
-      continue;
+  for (const FinishedPodRank& rank : finished_.excess(limit_, MemoryMonitor::limit())) {
+    PodPtr pod = pods_.get(std::get<NamespacedName>(rank));
+    if (counts_as_finished(pod)) {
+      finished.push_back(std::move(pod));
+    } else {
+      finished_.erase(rank);  // the events of a quarantined pod are skipped
     }
-    finished.push_back(std::move(pod));
-    ++at;
   }
   examined_.add(finished.size());
   std::vector<Write> writes;
@@ -142,14 +205,26 @@ Task<Result<Outcome>> PodGcController::delete_excess_finished() {
     writes.back().delete_options.grace_period_seconds = 0;
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
+  std::set<std::string> losers;
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (results[i]) {
+      losers.insert(finished[i]->ns());
       outcome.removed(pods_.untyped(), *finished[i].object());
     } else if (results[i].error().code != Code::not_found) {
       outcome.retry = results[i].error();
     }
   }
+  for (const std::string& ns : losers) explain_loss(ns);
   co_return outcome;
+}
+
+void PodGcController::explain_loss(const std::string& ns) const {
+  Document<corev1::Namespace> subject;
+  // The Event is then in the namespace, where its users can read it.
+  subject.edit().metadata().set_name(ns).set_namespace(ns);
+  event(*subject, "Warning", "TooManyFinishedPods",
+        "The cluster has too many finished pods, and this namespace is among those with the most. "
+        "Its oldest were deleted, with their logs.");
 }
 
 }  // namespace

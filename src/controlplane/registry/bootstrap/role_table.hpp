@@ -455,6 +455,7 @@ system:controller:job-controller
   update core pods
 system:controller:pod-garbage-collector
   update core pods/status
+  create,patch,update core events
 system:controller:replicaset-controller
   update core pods
 system:controller:replication-controller

@@ -87,6 +87,50 @@ TEST_CASE("PodGC keeps fewer finished pods with little memory") {
   CHECK(c.api.all(kPods).size() == 64);
 }
 
+TEST_CASE("PodGC deletes from the namespace whose finished pods take the most memory") {
+  const MemoryMonitor memory([] { return std::size_t{16} << 20U; });  // for 64 small pods
+  Cluster c;
+  c.create(resources::kNodes, "metadata: {name: node}");
+  const auto finish = [&c](const std::string& ns, int count, std::size_t padding) {
+    for (int i = 0; i < count; ++i) {
+      const client::Ref at = resources::kPods.at(ns, fmt::format("p{}", i));
+      c.create(resources::kPods.in(ns),
+               fmt::format("{{metadata: {{name: {}}}, spec: {{nodeName: node, hostname: x{}}}}}",
+                           at.name, std::string(padding, 'x')));
+      c.patch(at.sub("status"), "status: {phase: Failed}");
+    }
+    c.loop.run(2s);
+  };
+  const test::Manager manager(c.loop, c.api, {"podgc"});
+  finish("quiet", 4, 0);
+  SECTION("by their number") {
+    finish("a", 100, 0);
+    CHECK(c.api.all(kPods).size() == 60);
+  }
+  SECTION("by their size") {
+    finish("a", 4, 900'000);
+    CHECK(c.api.all(kPods).size() == 2);
+  }
+  CHECK(c.api.all(resources::kPods.in("quiet")).size() == 4);
+  const auto events = c.api.all(resources::kEvents.in("a"));
+  REQUIRE(events.size() == 1);
+  CHECK((*events[0])["reason"].as_string() == "TooManyFinishedPods");
+  CHECK(c.api.all(resources::kEvents.in("quiet")).empty());
+}
+
+TEST_CASE("PodGC deletes only the excess from namespaces that hold equally much") {
+  const MemoryMonitor memory([] { return std::size_t{16} << 20U; });
+  Cluster c;
+  for (int i = 0; i < 70; ++i) {
+    const client::Ref pods = resources::kPods.in(fmt::format("n{}", i));
+    c.create(pods, "metadata: {name: p}");
+    c.patch(pods.at(pods.ns, "p").sub("status"), "status: {phase: Succeeded}");
+  }
+  const test::Manager manager(c.loop, c.api, {"podgc"});
+  c.loop.run(2s);
+  CHECK(c.api.all(resources::kPods).size() == 64);
+}
+
 TEST_CASE("the PVC binder does not examine bound volumes") {
   Cluster c;
   for (int i = 0; i < 100; ++i) c.create_volume(i, "claimRef: {namespace: b, name: other}");
