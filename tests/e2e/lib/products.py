@@ -15,6 +15,7 @@ Product = collections.namedtuple("Product", "name make n by_nature in_attacks", 
 PRODUCTS = {}
 NETWORKING, GATEWAY = "networking.k8s.io/v1", "gateway.networking.k8s.io/v1"
 NEVER_STARTS = {"image": "absent", "imagePullPolicy": "Never"}
+TOO_LARGE = {"requests": {"cpu": "999"}}
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 OWN_DOMAIN = ".copy0.test"  # each copy of an object gets another, because equal hosts are stored once
 REPEATS = 40  # of a request, which is too small to be measured alone
@@ -244,6 +245,41 @@ def replica_sets_and_orphans(n):
 def deployments_and_orphans(n):
     yield from (idle_workload("Deployment", f"d{i}", f"a{i}") for i in range(n))
     yield from (idle_workload("ReplicaSet", f"r{i}", "orphan") for i in range(n))
+
+
+def refused_workloads(n, kind, version, **spec):
+    """Each asks for more large pods than an attacker's quota allows, and no node can run them."""
+    container = {"env": [{"name": key, "value": "x" * 10} for key in keys(2000)], "resources": TOO_LARGE}
+    for i in range(n):
+        pod = demo_pod("a", container, restartPolicy="Never" if kind == "Job" else "Always")["spec"]
+        labels = {"app": f"w{i}"}
+        selector = {} if kind == "Job" else {"selector": {"matchLabels": labels}}
+        template = {"metadata": {"labels": labels}, "spec": pod}
+        yield manifest(kind, f"w{i}", version, spec={**spec, **selector, "template": template})
+
+
+@product(4)
+def indexed_jobs_and_variables(n):
+    return refused_workloads(n, "Job", "batch/v1", parallelism=12, completions=12, completionMode="Indexed")
+
+
+@product(4)
+def deployments_and_variables(n):
+    return refused_workloads(n, "Deployment", "apps/v1", replicas=12)
+
+
+@product(4)
+def stateful_sets_and_variables(n):
+    return refused_workloads(n, "StatefulSet", "apps/v1", replicas=12, podManagementPolicy="Parallel")
+
+
+@product(40, by_nature=True)
+def failed_pods_and_their_size(n):
+    """The node rejects each pod, and no quota counts those. A Job ends, where a Deployment would replace them for ever."""
+    container = {"env": [{"name": "a", "value": "x" * 2500 * n}], "resources": TOO_LARGE}
+    pod = demo_pod("a", container, nodeName=socket.gethostname(), restartPolicy="Never")["spec"]
+    spec = {"completions": n, "parallelism": 5, "completionMode": "Indexed", "backoffLimitPerIndex": 0}
+    yield manifest("Job", "j", "batch/v1", spec={**spec, "template": {"spec": pod}})
 
 
 def containers(n, prefix="c", **fields):
