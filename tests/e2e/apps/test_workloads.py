@@ -1,6 +1,7 @@
 """A StatefulSet, a DaemonSet, Jobs, a CronJob and a ReplicationController with real pods."""
 import pytest
 
+from clusters import wait_for_kubelet
 from common import wait_equal
 from manifests import busybox_pod, manifest
 
@@ -64,6 +65,7 @@ def test_pods_and_counts_are_correct_after_a_kill_during_jobs_and_an_update(serv
     assert status["succeeded"] == 8 and not status.get("failed")
     assert [pod["status"]["phase"] for pod in api.list("pod", labelSelector="job-name=count")] == ["Succeeded"] * 8
     assert api.wait_condition("job", "map", "Complete")["status"]["completedIndexes"] == "0-2"
+    wait_for_kubelet(server, server)  # the Jobs may have finished before the kill
     logs = sorted(map(api.logs, api.names("pod", labelSelector="job-name=map")))
     assert logs == [f"index {i} on map-{i}\n" for i in range(3)]
     kubectl("rollout", "status", "statefulset/db")
