@@ -273,8 +273,12 @@ def local_cluster(home, name):
 
 def objects():
     def memory_at_rest(state):
-        time.sleep(30)
-        report(f"{state}: memory, MB", memory_mb())
+        """One sample may meet a snapshot, after which skiff has the paged-out values in memory for about 20 s."""
+        samples = []
+        for _ in range(3):
+            time.sleep(30)
+            samples.append(memory_mb())
+        report(f"{state}: memory, MB", statistics.median(samples))
 
     load = ClusterInUse(api, OPERATOR, cost)
     load.crds()
