@@ -1,4 +1,4 @@
-// Reading PEM text with OpenSSL. Included by .cpp files only.
+// Reading PEM text with OpenSSL. Included by .cpp files and tls_identity.hpp only.
 #pragma once
 
 #include <openssl/evp.h>

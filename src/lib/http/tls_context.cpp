@@ -8,6 +8,7 @@
 #include "pem.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
+#include "tls_identity.hpp"
 #include "tls_verify.hpp"
 
 namespace skiff::http {
@@ -17,10 +18,6 @@ namespace {
 constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
 constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for
-
-Error tls_error(Code code, std::string_view what) {
-  return {code, std::string(what) + ": " + tls_error_text()};
-}
 
 // Set for the sessions of decline_alpn().
 int no_alpn_index() {
@@ -76,20 +73,6 @@ void set_common(SSL_CTX* context) {
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
                                 SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_read_ahead(context, 1);
-}
-
-Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTime& not_before) {
-  SKIFF_TRY(const std::vector<X509Ptr> chain, read_certificates(identity.certificate_pem));
-  SKIFF_TRY(const PkeyPtr key, read_private_key(identity.key_pem));
-  if (SSL_CTX_use_certificate(context, chain.front().get()) != 1) {
-    return tls_error(Code::invalid, "the TLS certificate cannot be used");
-  }
-  for (std::size_t i = 1; i < chain.size(); ++i) SSL_CTX_add1_chain_cert(context, chain[i].get());
-  if (SSL_CTX_use_PrivateKey(context, key.get()) != 1 || SSL_CTX_check_private_key(context) != 1) {
-    return tls_error(Code::invalid, "the TLS private key does not match its certificate");
-  }
-  not_before = time_of(X509_get0_notBefore(chain.front().get()));
-  return {};
 }
 
 // If our own certificate came without its chain, OpenSSL completes it from these CAs.
@@ -148,7 +131,8 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
-  SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
+  SKIFF_TRY(const auto identity, ParsedIdentity::cached(options.identity));
+  self->not_before_ = identity->not_before();
   // Resumption by tickets alone: the server keeps no state per client.
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 1);
@@ -185,7 +169,8 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   // In TLS 1.2, the list also restricts the curve of the server's certificate.
   SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521");
   if (!options.identity.empty()) {
-    SKIFF_CHECK(use_identity(context, options.identity, self->not_before_));
+    SKIFF_TRY(self->client_identity_, ParsedIdentity::parse(options.identity));
+    self->not_before_ = self->client_identity_->not_before();
   }
   self->expected_name_ = options.server_name;
   if (!options.insecure_skip_verify) {
@@ -230,6 +215,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
   SslPtr ssl(SSL_new(context_));
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
+  if (client_identity_) SKIFF_CHECK(client_identity_->use_for(*ssl));
   const std::string& name = expected_name_.empty() ? host : expected_name_;
   // SNI has no trailing dot (RFC 6066 section 3), and Go's servers refuse one.
   const std::string sni = name.substr(0, name.find_last_not_of('.') + 1);

@@ -18,6 +18,8 @@ struct ssl_ctx_st;
 
 namespace skiff::http {
 
+class ParsedIdentity;
+
 struct SslFree {
   void operator()(ssl_st* ssl) const noexcept;
 };
@@ -27,18 +29,18 @@ using SslPtr = std::unique_ptr<ssl_st, SslFree>;
 // server's context, but not a client's, which caches sessions.
 class TlsContext {
  public:
+  // Checks only the default identity. The others are parsed when a client asks for them, and a bad
+  // one fails that handshake; see check_identity().
   static Result<std::shared_ptr<const TlsContext>> for_server(const TlsServerOptions& options);
   static Result<std::shared_ptr<const TlsContext>> for_client(const TlsClientOptions& options);
   ~TlsContext();
   TlsContext(const TlsContext&) = delete;
   TlsContext& operator=(const TlsContext&) = delete;
 
-  // Returns the context for the SNI name `name`, or null to use this one.
-  const TlsContext* for_name(std::string_view name) const;
+  // A server's identity for the SNI name `name`, or its default.
+  const TlsIdentity& identity_for(std::string_view name) const;
   // Makes a session ask for a client certificate if the options say so for `name`.
   void request_certificate(ssl_st* session, std::string_view name) const;
-  // Switches a session to this context's certificate during its handshake.
-  void use_for_session(ssl_st* session) const;
 
   // Creates sessions that verify certificates at `now`, or at our own certificate's start if the
   // clock is earlier and therefore wrong.
@@ -65,7 +67,10 @@ class TlsContext {
   void describe_requested_certificate(const ssl_st& ssl, ConnectionInfo& info) const;
 
   ssl_ctx_st* context_;
-  std::map<std::string, std::shared_ptr<const TlsContext>, std::less<>> by_name_;
+  // A server keeps only PEM text, because the ingress proxy has thousands of ports and identities.
+  TlsIdentity default_identity_;
+  std::map<std::string, std::shared_ptr<const TlsIdentity>> by_name_;
+  std::shared_ptr<const ParsedIdentity> client_identity_;  // may be null
   std::map<std::string, std::shared_ptr<const CaNames>, std::less<>> certificate_requests_;
   std::shared_ptr<SessionCache> sessions_;  // of a client
   WallTime not_before_{};                   // our own certificate's start

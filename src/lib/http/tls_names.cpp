@@ -8,6 +8,7 @@
 #include "pem.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "tls_context.hpp"
+#include "tls_identity.hpp"
 
 namespace skiff::http {
 
@@ -33,38 +34,36 @@ static auto find_by_server_name(const Map& map, std::string_view name) {
   return found == map.end() ? nullptr : found->second.get();
 }
 
-// OpenSSL calls this before it chooses a certificate. The session goes on with the other context,
-// which differs in nothing but its identity.
-static int choose_identity(SSL* ssl, int* /*alert*/, void* argument) {
+static int on_server_name(SSL* ssl, int* /*alert*/, void* argument) {
   const char* name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
   if (name == nullptr) return SSL_TLSEXT_ERR_NOACK;
-  const auto* context = static_cast<const TlsContext*>(argument);
-  const TlsContext* other = context->for_name(name);
-  if (other != nullptr) other->use_for_session(ssl);
-  context->request_certificate(ssl, name);
+  static_cast<const TlsContext*>(argument)->request_certificate(ssl, name);
   return SSL_TLSEXT_ERR_OK;
 }
 
-Result<void> check_identity(const TlsIdentity& identity) {
-  constexpr std::size_t kMaxPemBytes = 64 * 1024;
-  if (identity.certificate_pem.size() + identity.key_pem.size() > kMaxPemBytes) {
-    return Error{Code::too_large, "the certificates and the key exceed 64 KiB"};
-  }
-  SKIFF_CHECK(TlsContext::for_server(TlsServerOptions{.identity = identity}));
-  return {};
+// OpenSSL calls this when it needs the certificate, so not for a resumed session.
+static int choose_identity(SSL* ssl, void* argument) {
+  // The session holds its identity, so that the cache knows that it is in use.
+  using Held = std::shared_ptr<const ParsedIdentity>;
+  static const int index = SSL_get_ex_new_index(
+      0, nullptr, nullptr, nullptr, [](void*, void* data, CRYPTO_EX_DATA*, int, long, void*) {
+        delete static_cast<Held*>(data);
+      });
+  const char* name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
+  const auto* context = static_cast<const TlsContext*>(argument);
+  const auto identity = ParsedIdentity::cached(context->identity_for(name == nullptr ? "" : name));
+  if (!identity || !(*identity)->use_for(*ssl)) return 0;
+  auto* previous = static_cast<Held*>(SSL_get_ex_data(ssl, index));  // before a HelloRetryRequest
+  auto* held = new Held(*identity);
+  delete (SSL_set_ex_data(ssl, index, held) == 1 ? previous : held);
+  return 1;
 }
 
 Result<void> TlsContext::add_names(const TlsServerOptions& options) {
-  std::map<const TlsIdentity*, std::shared_ptr<const TlsContext>> contexts;
-  for (const auto& [name, identity] : options.by_name) {
-    std::shared_ptr<const TlsContext>& context = contexts[identity.get()];
-    if (!context) {
-      auto created = for_server({.identity = *identity, .client_ca_pem = options.client_ca_pem});
-      if (!created) return annotate(created.error(), name);
-      context = std::move(*created);
-    }
-    by_name_.emplace(name, context);
-  }
+  default_identity_ = options.identity;
+  by_name_ = options.by_name;
+  // The caller keeps this object alive until the handshake completes.
+  SSL_CTX_set_cert_cb(context_, choose_identity, this);
   for (const auto& [name, ca_pem] : options.request_certificate_for) {
     // The list is only a hint, and must fit into the handshake message.
     constexpr std::size_t kMaxListedCaBytes = 32 * 1024;
@@ -77,16 +76,14 @@ Result<void> TlsContext::add_names(const TlsServerOptions& options) {
     }
   }
   if (by_name_.empty() && certificate_requests_.empty()) return {};
-  // The caller keeps this object alive until the handshake completes.
-  SSL_CTX_set_tlsext_servername_callback(context_, choose_identity);
+  SSL_CTX_set_tlsext_servername_callback(context_, on_server_name);
   SSL_CTX_set_tlsext_servername_arg(context_, this);
   return {};
 }
 
-void TlsContext::use_for_session(ssl_st* session) const { SSL_set_SSL_CTX(session, context_); }
-
-const TlsContext* TlsContext::for_name(std::string_view name) const {
-  return find_by_server_name(by_name_, name);
+const TlsIdentity& TlsContext::identity_for(std::string_view name) const {
+  const TlsIdentity* named = find_by_server_name(by_name_, name);
+  return named == nullptr ? default_identity_ : *named;
 }
 
 void request_any_certificate(ssl_st& ssl) noexcept {

@@ -1,7 +1,11 @@
 """Inodes, watches and writes grow no faster than the input. A sample of `./dev bench growth`."""
 import pytest
 
+from common import run, wait_equal, wait_for
 from growth import COUNTS, Attacker, Meter, excess
+from inflate import NAMESPACE
+from ingress_fixtures import Certificate, ingress, secret, served_certificate, status
+from memory_cgroup import peak_kib
 from products import PRODUCTS
 
 
@@ -46,3 +50,24 @@ def test_the_hosts_of_ingresses_do_not_exhaust_memory(name, copies):
     attacker = Attacker()
     outcome = attacker.attack([(attacker.add_product, PRODUCTS[name], 8 * PRODUCTS[name].n, copies)])
     assert not outcome.restarted and not outcome.fault and outcome.pod is not None
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.release_build
+def test_the_proxy_serves_more_certificates_than_it_keeps_parsed():
+    attacker, common, last = Attacker(), Certificate("common"), Certificate("last", rsa=True)
+    certificates = {f"h{i}": common for i in range(2999)} | {"last": last}
+    for host, one in certificates.items():
+        # The text before a certificate makes each Secret distinct.
+        attacker.api.create(secret(host, {**one.data, "tls.crt": f"{host}\n{one.pem}"}, NAMESPACE))
+    entries = [{"hosts": [host], "secretName": host} for host in certificates]
+    for first in range(0, len(entries), 1000):
+        one = ingress(f"i{first}")
+        one["spec"]["tls"] = entries[first:][:1000]
+        attacker.api.create(one)
+    wait_for("the proxy", lambda: status("unknown") == 404)
+    for host, one in [*certificates.items()] * 2:
+        wait_equal(lambda: served_certificate(host), one.pem)
+    proxy = run("pgrep", "-P", attacker.server.process.pid, "-f", "ingress-proxy").stdout.strip()
+    assert peak_kib(proxy) < 72 << 10

@@ -4,6 +4,7 @@
 
 #include "fixture.hpp"
 #include "pem.hpp"
+#include "tls_identity.hpp"
 
 namespace tls_test {
 
@@ -195,12 +196,14 @@ TEST_CASE("the server certificate is selected by SNI") {
   for (const char* name : {"shop.example", "*.apps.example"}) {
     options.tls->by_name[name] = std::make_shared<const TlsIdentity>(issue(name));
   }
+  // It is parsed only on demand, and fails only its own handshakes.
+  options.tls->by_name["bad.apps.example"] = std::make_shared<const TlsIdentity>("bad", "bad");
   TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     const std::map<std::string, bool> rows = {
-        {"shop.example", true},      {"SHOP.example", true},  {"a.apps.example", true},
-        {"a.b.apps.example", false}, {"apps.example", false}, {"other.example", false},
-        {"anybody.example", true},
+        {"shop.example", true},      {"SHOP.example", true},      {"a.apps.example", true},
+        {"a.b.apps.example", false}, {"apps.example", false},     {"other.example", false},
+        {"anybody.example", true},   {"bad.apps.example", false},
     };
     for (const auto& [name, good] : rows) {
       CAPTURE(name);
@@ -215,6 +218,23 @@ TEST_CASE("the server certificate is selected by SNI") {
   };
   REQUIRE(server.listen().has_value());
   loop.run(body());
+}
+
+TEST_CASE("parsed identities are shared, and only unused ones are dropped") {
+  const TlsIdentity pem = identity(make_authority("ca"));
+  const auto cached = [&](int number) {
+    const std::string comment = std::to_string(number) + std::string(1U << 20U, ' ') + "\n";
+    return ParsedIdentity::cached({comment + pem.certificate_pem, pem.key_pem}).value();
+  };
+  const auto in_use = cached(0);
+  const std::weak_ptr<const ParsedIdentity> unused = cached(1);
+  CHECK(!unused.expired());
+  for (int i = 2; i < 20; ++i) cached(i);
+  CHECK(unused.expired());
+  CHECK(cached(0) == in_use);
+  const std::string other_key = make_authority("other").key_pem;
+  CHECK(ParsedIdentity::cached(pem).has_value());
+  CHECK(ParsedIdentity::cached({pem.certificate_pem, other_key}).has_error());
 }
 
 TEST_CASE("the certificate is replaced while the server runs") {
