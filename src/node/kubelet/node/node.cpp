@@ -366,8 +366,8 @@ Task<void> NodeReporter::register_node() {
     if (known && std::exchange(uid_, (*known)->uid()).empty())
       event("Normal", "Starting", "Starting kubelet.");
     if (known && is_new) record_changes(api::absent<corev1::NodeStatus>(), *status);
-    // An unchanged Node's revision may be very old, so a first registration leaves this.
-    if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
+    // An unchanged Node's revision may be very old, so a first registration of one leaves this.
+    if (known && (is_new || existed_at_ != 0)) existed_at_ = client::revision_of(*known->object());
     if (known && !ready_) co_return;
     if (known && co_await write_status()) co_return;
     if (!known && last_failure != known.error().message) {

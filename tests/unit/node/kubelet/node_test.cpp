@@ -331,6 +331,17 @@ TEST_CASE("node: a restart keeps extended resources, and a changed Lease is repa
   CHECK(lease["spec"]["leaseDurationSeconds"].as_int() == 40);
 }
 
+TEST_CASE("node: a Node that is lost just after its creation is registered again") {
+  WholeNode node;
+  node.more.group.spawn("register", node.reporter.register_node());
+  node.loop.run(1s);
+  REQUIRE(node.api.remove_now(kOwnNode).has_value());
+  node.api.revision += 10'000'000;  // as a reset of the cluster does
+  node.more.group.spawn("status", node.reporter.run([] {}));
+  node.loop.run(11s);
+  CHECK(node.api.find(kOwnNode) != nullptr);
+}
+
 TEST_CASE("node: another machine is reported while it keeps renewing the Lease") {
   WholeNode node;
   node.more.group.spawn("register", node.reporter.register_node());
