@@ -136,7 +136,7 @@ bool is_well_formed(const ProtectedFile& file, std::string_view text) {
     case lines:
       return !text.empty() && std::ranges::all_of(text, [](unsigned char c) { return c < 0x7f; });
     case kubeconfig:
-      return text.find("clusters") != text.npos;
+      return text.find("clusters") != text.npos && api::is_utf8(text);
   }
   return false;
 }

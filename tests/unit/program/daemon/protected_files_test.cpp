@@ -169,6 +169,17 @@ TEST_CASE("protected files: a running agent's identity can be reset") {
   CHECK_FALSE(node.has("pki"));
 }
 
+TEST_CASE("protected files: a garbled kubeconfig is not taken for an edit") {
+  Node node;
+  node.write("kubeconfig", "clusters: [] # Zürich\n");
+  node.scrub();
+  node.write("kubeconfig", "clusters: [] # Köln\n");
+  node.scrub();
+  node.write("kubeconfig", "clusters: [] \x9d\xe1\x41\xc7\xb2\n");
+  node.scrub();
+  CHECK(node.read("kubeconfig") == "clusters: [] # Köln\n");
+}
+
 TEST_CASE("protected files: no root key is left once the user supplies them") {
   Node node;
   node.remove("pki/encryption.keys");
