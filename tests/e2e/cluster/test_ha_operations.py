@@ -3,6 +3,7 @@ import contextlib
 import re
 import shutil
 import sqlite3
+import time
 
 import pytest
 
@@ -48,6 +49,7 @@ def test_paged_out_values_survive_a_snapshot_and_a_restart(cluster):
         wait_until_paged_out(server.api, 2)
     seen = len(behind.log())
     cluster.cut(behind)
+    time.sleep(10)  # until then, the leader retains far more entries for a silent server
     wait_for_status(leader, f"! server {behind.name} is unhealthy")
     for _ in range(40):  # more than the Raft log retains
         leader.api.delete("secret", "replaced", wait=False)
