@@ -11,8 +11,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (!v) SKIFF_ASSERT(!v.error().message.empty(), "an error says what is wrong");
   (void)parse_yaml_request(text, &duplicates);
   const auto stream = parse_yaml_stream(text);
-  // kubectl also splits at `---#`, which is no separator in YAML.
-  if (stream && text.find("---#") == std::string_view::npos)
+  // kubectl also splits at `---#`, which is no separator in YAML. It ends the last line with one
+  // byte, which in UTF-16 can complete a character.
+  const bool is_utf16 = text.starts_with("\xfe\xff") || text.starts_with("\xff\xfe");
+  if (stream && !is_utf16 && text.find("---#") == std::string_view::npos)
     SKIFF_ASSERT(v.has_value(), "a stream is read when its first document is");
   if (!v) return 0;
   SKIFF_ASSERT(v->depth() <= 1000, "depth is bounded");
