@@ -270,8 +270,13 @@ TEST_CASE("the largest namespace loses its history first") {
     const auto records = machine.loop.run(machine.log->history(Range::key(key), 1, 1 << 20, 0));
     return records ? static_cast<int>(records->size()) : -1;
   };
-  int rounds = 0;
-  for (; rounds < 300 || changes(large) >= 0; rounds += 20) flood(20);
+  const int rounds = 600;  // 11 MB
+  for (int done = 0; done < rounds; done += 20) {
+    flood(20);
+    // Background compaction waits for the disk and these commits do not, so it may fall behind.
+    REQUIRE(machine.loop.run(machine.log->compact(0)).has_value());
+  }
+  CHECK(changes(large) == -1);
   CHECK(changes(small) == rounds);
   flood(1);  // the store learns of losses at a commit
   CHECK(machine.loop.run(machine.store->history_losers()) == std::vector<std::string>{"large"});
