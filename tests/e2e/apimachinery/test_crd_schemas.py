@@ -67,6 +67,14 @@ def test_a_forbidden_property_is_refused_and_not_dropped(admin):
     assert 'spec: Invalid value: "a": spec.a in body is a forbidden property' in refusal["message"]
 
 
+def test_an_apply_fails_for_a_valid_object_of_another_type(admin):
+    make = define(admin, {**OBJECT, "x-kubernetes-int-or-string": True})
+    kind = admin.create(make(1))["kind"]
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    refusal = admin.expect(500, "PATCH", admin.path(kind) + "/a?fieldManager=e2e", make({}), headers)
+    assert refusal["message"].endswith(": .spec: expected map, got &{1}")
+
+
 def test_managers_share_a_list_below_a_schema_without_a_type(admin):
     make = define(admin, {"properties": {"list": list_of(NAMED, **KEYED)}, **PRESERVE})
     admin.apply(make({"list": [{"name": "a"}]}), fieldManager="a")

@@ -10,6 +10,7 @@ namespace skiff::test {
 inline bool is_upstream_internal_error(std::string_view body) {
   constexpr std::string_view kMessages[] = {
       "failed to create typed patch object",
+      "failed to create typed live object",
       "resourceVersion should not be set on objects to be created",
       "metadata.resourceVersion is not a number",
       "is invalid: target.",
