@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generates a C++ table of the machine's time zones (Debian's package tzdata), each as a small TZif
+"""Generates a C++ table of the machine's time zones (Debian's tzdata and tzdata-legacy), each as a small TZif
 file (RFC 9636): the transitions since 2024 and the rule for future years.
 
     time_zones.py OUTPUT.cpp [/usr/share/zoneinfo]"""

@@ -53,6 +53,13 @@ TEST_CASE("CronJob runs follow their time zone") {
   }
 }
 
+TEST_CASE("the older names of time zones are known, which Debian 13 has in tzdata-legacy") {
+  for (const char* name : {"US/Eastern", "Asia/Calcutta", "Europe/Kiev", "CET"}) {
+    CAPTURE(name);
+    CHECK(TimeZone::find(name).has_value());
+  }
+}
+
 TEST_CASE("the last run is found however long ago it was") {
   const TimeZone utc;
   const auto last = [&](const char* schedule, const char* after, const char* now) {
