@@ -6,6 +6,8 @@
 
 #include <cstdio>
 #include <cstdlib>
+#include <string>
+#include <vector>
 
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/heap.hpp"
@@ -22,6 +24,7 @@ constexpr int kHeapPauseFactor = 20;  // inspecting the heap takes at most 1/20 
 
 // Memory belongs to the process. The mutex also guards the monitor's members.
 ThreadMutex monitor_mutex;                                         // NOLINT
+std::vector<int> helper_statms SKIFF_GUARDED_BY(monitor_mutex);    // NOLINT
 MemoryMonitor* monitor SKIFF_GUARDED_BY(monitor_mutex) = nullptr;  // NOLINT
 
 // Keeps `limit` if the call fails, as it does under the ingress proxy's seccomp filter.
@@ -31,6 +34,22 @@ void read_rlimit(int resource, std::size_t& limit) {
 }
 
 std::size_t saturating_minus(std::size_t a, std::size_t b) { return a - std::min(a, b); }
+
+struct Usage {
+  std::size_t address_space, anonymous, data;
+};
+
+// `statm` is that file of a process (proc(5)). If it cannot be read, nothing counts as used.
+Usage read_usage(int statm) {
+  std::size_t size = 0, resident = 0, shared = 0, data = 0;
+  char text[128] = "";
+  ::lseek(statm, 0, SEEK_SET);
+  if (::read(statm, text, sizeof text - 1) > 0) {
+    std::sscanf(text, "%zu %zu %zu %*u %*u %zu", &size, &resident, &shared, &data);  // NOLINT
+  }
+  const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+  return {size * page, saturating_minus(resident, shared) * page, data * page};
+}
 
 // malloc_trim() skips the free end of a thread's arena, which can be 64 MiB. glibc releases that
 // only when 64 KiB of the arena are freed, which any thread can cause by resizing a block in it.
@@ -118,7 +137,7 @@ void MemoryMonitor::set_reserved(std::size_t bytes) {
   if (monitor != nullptr) monitor->reserved_ = bytes;
 }
 
-void MemoryMonitor::sample() {
+void MemoryMonitor::sample() SKIFF_REQUIRES(monitor_mutex) {
   const TimePoint now = std::chrono::steady_clock::now();
   if (now < next_sample_) return;
   if (now >= next_limits_) {
@@ -129,27 +148,22 @@ void MemoryMonitor::sample() {
   read_rlimit(RLIMIT_AS, address_limit_);
   limit_ = std::min({resident_limit_, data_limit_, address_limit_});
 
-  // In pages (proc(5)). If /proc is missing, nothing counts as used.
-  std::size_t size = 0, resident = 0, shared = 0, data = 0;
-  char text[128] = "";
-  ::lseek(statm_.get(), 0, SEEK_SET);
-  if (::read(statm_.get(), text, sizeof text - 1) > 0) {
-    std::sscanf(text, "%zu %zu %zu %*u %*u %zu", &size, &resident, &shared, &data);  // NOLINT
-  }
-  const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
-  const std::size_t anonymous = saturating_minus(resident, shared) * page;
-  std::size_t physical_left = saturating_minus(resident_limit_, anonymous);
-  std::size_t mappable = std::min(saturating_minus(data_limit_, data * page),
-                                  saturating_minus(address_limit_, size * page));
+  const Usage used = read_usage(statm_.get());
+  std::size_t physical_left = saturating_minus(resident_limit_, used.anonymous);
+  for (const int statm : helper_statms)
+    physical_left = saturating_minus(physical_left, read_usage(statm).anonymous);
+  std::size_t mappable = std::min(saturating_minus(data_limit_, used.data),
+                                  saturating_minus(address_limit_, used.address_space));
   // The kernel counts memory that malloc holds for reuse. That matters only near the limit.
   if (std::min(physical_left, mappable) < limit_ / 2 + reserved_) {
     if (now >= next_heap_) trim_and_measure_heap();
     // What is still resident after trimming is fragmented, and only partly usable.
-    physical_left += std::min({saturating_minus(anonymous, heap_used_), heap_free_, limit_ / 8});
+    physical_left +=
+        std::min({saturating_minus(used.anonymous, heap_used_), heap_free_, limit_ / 8});
     mappable = std::min(mappable, limit_) + heap_free_;
   }
   available_ = saturating_minus(std::min({physical_left, mappable, limit_}), reserved_);
-  // A sample takes four system calls, and no process can fill 128 MiB in one interval.
+  // A sample takes several system calls, and no process can fill 128 MiB in one interval.
   next_sample_ = now + kSampleInterval * std::clamp(static_cast<int>(available_ >> 27U), 1, 16);
 }
 
@@ -161,6 +175,18 @@ void MemoryMonitor::trim_and_measure_heap() {
   heap_used_ = heap.uordblks + heap.hblkhd;
   const TimePoint ended = std::chrono::steady_clock::now();
   next_heap_ = ended + std::min<Duration>(kHeapPauseFactor * (ended - began), 10s);
+}
+
+// The descriptor stays with its process, even if the ID is reused.
+HelperMemory::HelperMemory(pid_t pid)
+    : statm_(::open(("/proc/" + std::to_string(pid) + "/statm").c_str(), O_RDONLY | O_CLOEXEC)) {
+  const ThreadLock lock(monitor_mutex);
+  if (statm_) helper_statms.push_back(statm_.get());
+}
+
+HelperMemory::~HelperMemory() {
+  const ThreadLock lock(monitor_mutex);
+  std::erase(helper_statms, statm_.get());
 }
 
 Error low_memory_error() {

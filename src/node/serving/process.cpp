@@ -8,6 +8,7 @@
 #include "messages.hpp"
 #include "peer.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/node_cgroup.hpp"
 #include "skiff/node/serving/service.hpp"
@@ -24,10 +25,12 @@ constexpr int kMaxSilentPeriods = 4;
 struct Child {
   Child(const Executor& executor, Peer found)
       : peer(std::move(found)),
+        memory(peer.pid),
         socket(executor, std::move(peer.connection), kMaxBytesToNode),
         changed(executor) {}
 
   Peer peer;
+  HelperMemory memory;
   MessageSocket socket;
   Signal changed;
   bool followed = false;  // it has tasks

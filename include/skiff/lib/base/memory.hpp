@@ -2,6 +2,8 @@
 // All sizes are in bytes. See docs/decisions/0026-memory-and-offloading.md.
 #pragma once
 
+#include <sys/types.h>
+
 #include <cstddef>
 #include <functional>
 
@@ -42,6 +44,20 @@ class MemoryMonitor {
   std::size_t limit_ = 0;
   std::size_t available_ = 0, reserved_ = 0;
   std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last trim_and_measure_heap()
+};
+
+// While it exists, the memory of process `pid` counts as used: it is one of skiff's own, and shares
+// the machine's limit. One that has exited, or that /proc does not show, counts as empty.
+// Thread-safe.
+class HelperMemory {
+ public:
+  explicit HelperMemory(pid_t pid);
+  ~HelperMemory();
+  HelperMemory(const HelperMemory&) = delete;
+  HelperMemory& operator=(const HelperMemory&) = delete;
+
+ private:
+  UniqueFd statm_;
 };
 
 // Code::too_many_requests with a retry delay: the request may succeed once memory is released.
