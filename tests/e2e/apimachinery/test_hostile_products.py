@@ -11,6 +11,7 @@ from extensions import DEFINITIONS, admission_rule, bound_policy, crd, crd_versi
 from inflate import NAMESPACE, Inflater
 from manifests import manifest
 from memory_cgroup import peak_kib
+from products import rule
 from slowdown import cpu_factor
 from x509 import RSA_KEY, new_certificate
 
@@ -126,6 +127,22 @@ def test_a_route_on_many_listeners_is_refused(load):
     create_route(load, "small")
     load.wait_for_text("httproutes", "huge", "too many combinations")
     load.wait_for_text("httproutes", "small", "The route is accepted")
+
+
+def test_ingresses_that_do_not_fit_are_logged_once(load):
+    def create(name, host, paths):
+        # Each path gets a copy of the annotation.
+        annotations = {"nginx.ingress.kubernetes.io/rewrite-target": "/" + "x" * 4000}
+        rules = [rule(host, [("a", port + 1) for port in range(paths)])]
+        load.create("ingresses", name, None, annotations, spec={"rules": rules})
+
+    for i in range(700):
+        create(f"large-{i}", f"h{i}.example", 10)
+    load.wait_for_log("expands to too much proxy configuration")
+    create("last", "", 1)
+    wait_for("the last Ingress", lambda: http_get("127.0.0.1", 80, "/a/1")[0] != 404)
+    logged = re.findall(r"too much proxy configuration object=(\S+)", load.server.log())
+    assert len(logged) == len(set(logged))
 
 
 def test_a_long_certificate_chain_is_refused(load):

@@ -16,10 +16,16 @@ client::Ref gateway_resource(const char* plural, const char* version = "v1");
 // Returns the objects oldest first, because the older object wins a conflict.
 template <class T>
 std::vector<Ptr<T>> oldest_first(client::TypedInformer<T> informer) {
-  std::vector<Ptr<T>> out = informer.list();
-  std::ranges::stable_sort(out, {}, [](const Ptr<T>& object) -> std::string_view {
-    return object->metadata().creation_timestamp();
-  });
+  std::vector<Ptr<T>> listed = informer.list();
+  // Looking up a timestamp costs many times more than comparing it.
+  std::vector<std::pair<std::string_view, std::size_t>> order;
+  order.reserve(listed.size());
+  for (const Ptr<T>& object : listed)
+    order.emplace_back(object->metadata().creation_timestamp(), order.size());
+  std::ranges::sort(order);
+  std::vector<Ptr<T>> out;
+  out.reserve(listed.size());
+  for (const auto& [created, position] : order) out.push_back(std::move(listed[position]));
   return out;
 }
 

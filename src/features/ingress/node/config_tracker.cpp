@@ -147,6 +147,7 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     GatewayPlan gateways = co_await gateways_.plan(web_ports_);
     IngressPlan served =
         co_await plan_ingresses(std::move(ingresses), std::move(gateways.claims), web_ports_);
+    earlier_reports_ = std::exchange(reports_, {});
     for (const auto& conflict : served.conflicts) report_conflict(*conflict.object, conflict.host);
     refresh_routes(std::move(served), std::move(gateways), *group);
     const std::size_t parts = ingresses_.size() + routes_.size() + certificates_.size();
@@ -165,14 +166,17 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
   pools_.refresh();
 }
 
-bool ConfigTracker::is_new_report(const std::string& key) {
-  constexpr std::size_t kMaxRemembered = 1000;
-  if (reported_.size() >= kMaxRemembered) reported_.clear();
-  return reported_.insert(key).second;
+// Each plan finds the problems again, and in the same order. A namespace's further ones are
+// reported once it has solved some of the first.
+bool ConfigTracker::is_new_report(const std::string& ns, const std::string& key) {
+  constexpr std::size_t kMaxReportsPerNamespace = 200;
+  std::set<std::string>& reports = reports_[ns];
+  if (reports.size() == kMaxReportsPerNamespace || !reports.insert(key).second) return false;
+  return !earlier_reports_[ns].contains(key);
 }
 
 void ConfigTracker::report_conflict(const api::Object& object, const std::string& host) {
-  if (!is_new_report(object.uid() + host)) return;
+  if (!is_new_report(object.ns(), object.uid() + host)) return;
   events_.event(
       object, "Warning", "HostConflict",
       fmt::format("failed to serve {}: another namespace has named this host first", host));
@@ -180,8 +184,8 @@ void ConfigTracker::report_conflict(const api::Object& object, const std::string
 
 // Budgets depend on the node's memory, so the controller cannot report this.
 void ConfigTracker::report_dropped(networkingv1::Ingress ingress) {
-  log_oversized("ingress/" + ingress.key().to_string());
-  if (!is_new_report(ingress.uid())) return;
+  log_oversized(ingress.ns(), "ingress/" + ingress.key().to_string());
+  if (!is_new_report(ingress.ns(), ingress.uid())) return;
   events_.event(ingress, "Warning", "TrafficRefused",
                 "skiff's ingress proxy refuses this traffic because the namespace's Ingresses are "
                 "too large, or this one is quarantined");
@@ -208,8 +212,8 @@ void ConfigTracker::report_shortage(const api::Value& document) {
   }
 }
 
-void ConfigTracker::log_oversized(const std::string& object) {
-  if (!is_new_report(object)) return;
+void ConfigTracker::log_oversized(const std::string& ns, const std::string& object) {
+  if (!is_new_report(ns, object)) return;
   log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
              {{"object", object}});
 }
@@ -226,13 +230,14 @@ void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGro
   }
   ports_.clear();
   if (!served.routes.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
+  routes_.reserve(routes_.size() + served.routes.size());
   std::ranges::move(served.routes, std::back_inserter(routes_));
   ports_.merge(plan.ports);
   listeners_ = std::move(plan.listeners);
   tls_sources_ = std::move(plan.tls);
   track_objects(group);
   for (const NamespacedName& service : pools_.track(pools_of(routes_))) {
-    log_oversized("service/" + service.to_string());
+    log_oversized(service.ns, "service/" + service.to_string());
   }
 }
 
@@ -275,7 +280,7 @@ void ConfigTracker::refresh_tls_settings() {
                                    settings.key_pem.size())) {
       tls_settings_.emplace(name, std::move(settings));
     } else {
-      log_oversized(name);
+      log_oversized(source.ns, name);
     }
   }
   ca_bundles_.forget_unused();
@@ -382,7 +387,7 @@ void ConfigTracker::refresh_identities() {
     std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
     for (const std::string& name : names) bytes += sizeof(std::string) + name.size();
     if (!budget.take(c.use.secret.ns, bytes)) {
-      log_oversized("secret/" + c.use.secret.to_string());
+      log_oversized(c.use.secret.ns, "secret/" + c.use.secret.to_string());
     } else if (reuses_last) {
       last.names.insert(last.names.end(), names.begin(), names.end());
     } else {
@@ -443,7 +448,7 @@ Task<Result<void>> ConfigTracker::send_changes(
     constexpr std::size_t kRoutesPerFrame = 256;
     SKIFF_CO_CHECK(co_await send_owners(&send));
     sent_owners_ = owners_;
-    sent_routes_.emplace();
+    sent_routes_.emplace().reserve(routes_.size());
     sent_listeners_ = listeners_;
     for (bool more = true; more;) {
       std::vector<Route> list;

@@ -60,7 +60,7 @@ class ConfigTracker {
   void refresh_tls_settings();
   void track_objects(TaskGroup& group);
   void mark_credentials_stale();
-  // These record a Warning Event, unless they have done so for the object.
+  // These record a Warning Event, once for as long as the problem lasts.
   void report_conflict(const api::Object& object, const std::string& host);
   void report_dropped(networkingv1::Ingress ingress);
   Task<Result<void>> send_owners(const std::function<Task<Result<void>>(ConfigFrame)>* send) const;
@@ -68,8 +68,8 @@ class ConfigTracker {
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
   const ServerIdentity* key_pair(const NamespacedName& key);
-  bool is_new_report(const std::string& key);
-  void log_oversized(const std::string& object);
+  bool is_new_report(const std::string& ns, const std::string& key);
+  void log_oversized(const std::string& ns, const std::string& object);
 
   Env env_;
   WebPorts web_ports_;
@@ -106,7 +106,8 @@ class ConfigTracker {
     std::optional<ServerIdentity> key_pair;
   };
   std::map<NamespacedName, CheckedSecret> checked_secrets_;
-  std::set<std::string> reported_;
+  using Reports = std::map<std::string, std::set<std::string>>;  // by namespace
+  Reports reports_, earlier_reports_;  // of the current plan, and of the one before
 
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<ServerIdentity>> sent_identities_;
