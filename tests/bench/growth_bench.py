@@ -28,6 +28,8 @@ FIELD_ITEMS = 8000  # 4n
 MIN_ATTACK_ITEMS, MAX_ATTACK_ITEMS = 128, 19_000
 # A cost that is linear, but many times its input, shows only if the input takes a good part of the server's memory.
 BULK_PERIOD, BULK_BYTES, MAX_BULK_COPIES = 4, 48 << 20, 500
+# Other objects may cost little until one of these exists, and by then the memory is full.
+ACTIVATING_KINDS = ("Pod", "Gateway")
 AIM_STALL_SECONDS, AIM_POD_SECONDS = 0.25, 2
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -128,7 +130,8 @@ def choose_moves(attacker, fields, seed):
             copies = rng.choice([1, 4, 9]) if len(list(product.make(product.n))) < 10 else 1
             n = product.n * rng.choice([2, 4, 8])
             if is_bulk:
-                return [(attacker.add_product, product, n, bulk_copies(product, n))]
+                last_kinds = rng.choice([(), ACTIVATING_KINDS])
+                return [(attacker.add_product, product, n, bulk_copies(product, n), last_kinds)]
             moves.append((attacker.add_product, product, n, copies))
         else:
             case = fields.pop(rng.randrange(len(fields)))
@@ -149,7 +152,7 @@ def run_attacks():
         seconds = 0 if outcome.restarted else attacker.cpu_seconds() - began
         server_seconds += seconds
         if failed or outcome.stall > AIM_STALL_SECONDS or outcome.pod > AIM_POD_SECONDS or options.verbose:
-            inputs = ", ".join(f"{copies} x {source.name} at {n}" for _, source, n, copies in moves)
+            inputs = ", ".join(f"{copies} x {source.name} at {n}" for _, source, n, copies, *_ in moves)
             print(
                 f"seed {seed}: {inputs}: {outcome}, {seconds:.1f} CPU-seconds, {len(attacker.refusals)} refusals",
                 flush=True,

@@ -124,11 +124,18 @@ class Meter(Inflater):
     def prepare(self, one):
         return one
 
-    def add_product(self, product, n, copies=1):
-        """The copies have other names, and so all refer to the objects of the first."""
-        refusals, parts = collections.Counter(), [
-            one if isinstance(one, Request) else self.prepare(one) for one in product.make(n)
-        ]
+    def add_product(self, product, n, copies=1, last_kinds=()):
+        """The copies have other names, and so all refer to the objects of the first. Objects of `last_kinds` follow all others."""
+        parts = [one if isinstance(one, Request) else self.prepare(one) for one in product.make(n)]
+        last = [one for one in parts if isinstance(one, dict) and one["kind"] in last_kinds]
+        self.add_copies([one for one in parts if not isinstance(one, dict) or one["kind"] not in last_kinds], copies)
+        if last and any(refusal.startswith("429") for refusal in self.refusals):
+            for _ in range(len(self.created) // 10):  # to make room
+                self.send("DELETE", self.created.pop())
+        self.add_copies(last, copies)
+
+    def add_copies(self, parts, copies):
+        refusals = collections.Counter()
         for copy, one in itertools.product(range(copies), parts):
             if isinstance(one, Request):
                 self.input += len(one.path) + len(str(one.headers))
@@ -259,7 +266,7 @@ class Attacker(Meter):
         return make_restricted(one)
 
     def attack(self, moves):
-        """`moves` are (add_product or add_field, its input, n, copies). Returns the Outcome."""
+        """`moves` are add_product or add_field, each with its arguments. Returns the Outcome."""
         pid, self.prober.longest, pod = self.server.process.pid, 0.0, None
         fault = None
         self.refusals, logged, restarted, peak_mib = [], self.server.log_file.stat().st_size, False, None
