@@ -237,6 +237,21 @@ def test_a_full_server_serves_restarts_and_can_be_emptied(server, api):
 
 @pytest.mark.full
 @pytest.mark.isolated
+def test_small_updates_cannot_use_up_a_full_server(api):
+    full = api.create_namespace("growing")
+    names = [f"small-{i}" for i in range(7000)]
+    full.create(*(manifest("ConfigMap", name) for name in names))
+    fill(full)
+    grown = (full.request("PUT", full.path("cm", n), manifest("ConfigMap", n, data={"k": "x" * 15_000})) for n in names)
+    refusal = next(response.body for response in grown if response.status != 200)
+    assert refusal["code"] == 429 and "low on memory" in refusal["message"]
+    api.post("/api/v1/namespaces/kube-public/configmaps", "still-small")
+    full.patch("cm", names[0], {"data": {"k": ""}})
+    full.expect(200, "DELETE", full.path("cm"))
+
+
+@pytest.mark.full
+@pytest.mark.isolated
 def test_the_namespace_with_the_most_events_loses_its_oldest(api):
     def record(ns, name, size):
         event = manifest("Event", name, involvedObject={"namespace": ns}, message="x" * size)

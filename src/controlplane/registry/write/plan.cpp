@@ -182,16 +182,27 @@ bool is_small_namespace(const Core& core, const std::string& ns, std::size_t add
   return true;
 }
 
+constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
+
+// Whether an update may make its object larger while memory is low. Small changes add up, so a
+// large namespace must stop before it uses up the reserve. A pod cannot end without its status.
+bool may_grow_in_low_memory(const Call& call, std::size_t before, std::size_t after) {
+  if (after > std::max(kSmallBytes, before + kMaxGrowthBytes)) return false;
+  if (MemoryMonitor::available() > MemoryMonitor::limit() / 16 * 3) return true;
+  const api::Resource& r = call.resource;
+  return !r.namespaced || (r.is("", "pods") && call.target.subresource == "status") ||
+         is_small_namespace(call.core, call.target.ns, after - before);
+}
+
 // While memory is low, only these may be stored: updates that leave an object about as large as it
 // was or small, what nodes and servers need to stay in the cluster and, until another eighth of the
 // memory is used, objects in small namespaces.
 bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
-  constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
   if (plan.dry_run || !call.context.user) return true;
   const std::size_t size = op.value.size();
-  if (plan.replaces &&
-      size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes)) {
-    return true;
+  if (plan.replaces) {
+    const std::size_t before = plan.replaces->value.size();
+    if (size <= before || may_grow_in_low_memory(call, before, size)) return true;
   }
   const api::Resource& r = call.resource;
   const bool has_reserve = MemoryMonitor::available() > MemoryMonitor::limit() / 8;
