@@ -5,6 +5,7 @@
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
 #include "skiff/node/network/network.hpp"
 
@@ -21,6 +22,8 @@ using client::TypedInformer;
 namespace {
 
 constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min, kPolicySyncTimeout = 10s;
+// A sync can take time in proportion to the policies, so changes are collected for a similar time.
+constexpr Duration kPausePerPolicy = 50us, kMaxPause = 1s;
 
 // Includes the UID, because a deleted pod can still run beside its successor. A mirror pod has the
 // key of its static pod.
@@ -66,6 +69,7 @@ struct PolicyController::State {
   std::optional<client::Informer> all_pods;
   bool dirty = true, rebuild = true;
   std::uint64_t generation = 1, applied_generation = 0;  // of all changes, and those in the kernel
+  std::uint64_t awaited_generation = 0;                  // by the latest pod that starts
   Signal changed, applied;
   std::string failure;
 
@@ -204,7 +208,13 @@ struct PolicyController::State {
                     "it; load nf_tables, or run the pod on another node"};
   }
 
+  Task<void> wait_for_starting_pod() {
+    while (awaited_generation <= applied_generation) co_await changed.wait();
+  }
+
   Task<Result<void>> wait_applied(std::uint64_t target) {
+    awaited_generation = std::max(awaited_generation, target);
+    changed.notify_all();
     while (applied_generation < target) co_await applied.wait();
     co_return Result<void>();
   }
@@ -261,6 +271,7 @@ Task<bool> PolicyController::State::sync() {
   if (!active && has_policies()) co_await activate();
   if (has_policies() && !all_pods) watch_all_pods();
   for (PolicyTable& table : tables) {
+    table.set_capacity(MemoryMonitor::limit() / 16 / tables.size());
     // The number of rounds is bounded, because other changes may keep adding pods.
     for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
       co_await yield();
@@ -316,6 +327,11 @@ Task<void> PolicyController::State::run() {
     if (synced) {
       backoff.reset();
       first_failure = true;
+      const auto count = static_cast<std::int64_t>(tables.front().policies());
+      if (count > 0) {
+        const Duration pause = std::min(kMaxPause, kPausePerPolicy * count);
+        co_await race(env.clock->sleep_for(pause), wait_for_starting_pod());
+      }
       continue;
     }
     // Rebuild at once, and back off only if that fails too.

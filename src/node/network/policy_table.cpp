@@ -20,6 +20,7 @@ using nft::Slot;
 
 namespace {
 
+constexpr std::string_view kPolicyResource = "networking.k8s.io/v1/networkpolicies";
 constexpr std::uint32_t kDestinationPort = 2;  // offset in the headers of TCP, UDP and SCTP
 
 netlink::Bytes mark(std::uint32_t v) {
@@ -46,6 +47,9 @@ const nft::Verdict kAccept{nft::Verdict::Type::accept, ""};
 constexpr std::size_t kMaxNftRules = 30'000, kMaxIntervalSets = 2'000, kMaxGroups = 5'000;
 // Elements for one pod in the groups and named ports of one namespace's policies.
 constexpr std::size_t kMaxElementsPerPod = 500;
+// Memory of the desired state, a batch and the kernel together: for a policy's chain, for each byte
+// of its rules, and for a pod's jump to it.
+constexpr std::size_t kChainBytes = 2048, kCopiesOfRules = 4, kJumpBytes = 768;
 constexpr std::size_t kMaxInlineIntervals = 2;
 constexpr std::size_t kLargePolicyBytes = 8 * 1024;
 constexpr std::size_t kComparisonsAtOnce = 50'000;  // a few milliseconds
@@ -99,6 +103,17 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
       "network",
       "failed to apply a NetworkPolicy: it isolates its pods and allows nothing; make it smaller",
       {{"policy", key.to_string()}, {"error", cause}});
+}
+
+void report_refusal(const NamespacedName& key, const std::string& uid) {
+  constexpr std::string_view kCause =
+      "a node's memory for NetworkPolicy rules is used up, and no other namespace has more of it";
+  log_oversized_policy(key, kCause);
+  const Activity activity("report", key.ns, key.name, kPolicyResource, uid);
+  activity.report("TooManyRules",
+                  fmt::format("this policy and possibly others allow nothing for some pods: {}; "
+                              "use fewer or smaller policies",
+                              kCause));
 }
 
 // Returns true if the number of namespaces changes to or from one, or is zero.
@@ -271,7 +286,7 @@ void PolicyTable::set_policy(const NamespacedName& key, api::networkingv1::Netwo
     CompiledPolicy& next = policies_[key];
     bool compiled = false;
     const auto& uid = document.uid();
-    isolate({"rules", "networking.k8s.io/v1/networkpolicies", key.ns, key.name, uid}, [&] {
+    isolate({"rules", kPolicyResource, key.ns, key.name, uid}, [&] {
       next.policy = parse_policy(document);
       count_references(next.policy, true);
       compiled = compile(key, Direction::in, next) && compile(key, Direction::out, next);
@@ -281,6 +296,7 @@ void PolicyTable::set_policy(const NamespacedName& key, api::networkingv1::Netwo
       count_references(next.policy, false);
       next = CompiledPolicy{.policy = parse_isolation(document)};
     }
+    next.uid = uid;
   }
   if (previous) count_references(previous.mapped().policy, false);
   chains_.clear();
@@ -447,9 +463,48 @@ bool PolicyTable::compile(const NamespacedName& key, Direction direction,
   return true;
 }
 
+bool PolicyTable::can_charge(const std::string& ns, std::size_t bytes) const {
+  return displaced_.contains(ns) ? bytes <= account_->available()
+                                 : account_->can_acquire(ns, bytes);
+}
+
+bool PolicyTable::charge(const NamespacedName& key, CompiledPolicy& compiled, Entry& entry) {
+  std::shared_ptr<Shares::Lease> rules = compiled.lease.lock();
+  const std::size_t rule_bytes =
+      rules && *rules ? 0 : kChainBytes + kCopiesOfRules * compiled.bytes;
+  if (const std::size_t bytes = rule_bytes + kJumpBytes; !can_charge(key.ns, bytes)) {
+    const auto [least, is_first] = refused_.try_emplace(key.ns);
+    least->second = std::min(least->second.value_or(bytes), bytes);
+    if (is_first) report_refusal(key, compiled.uid);
+    return false;
+  }
+  const auto acquire = [&](std::size_t bytes) {
+    Shares::Lease lease = account_->acquire(key.ns, bytes);
+    lease.on_revoked([this, ns = key.ns] {
+      displaced_.insert(ns);
+      dirty_namespaces_.insert(ns);
+    });
+    return lease;
+  };
+  if (rule_bytes > 0) compiled.lease = rules = std::make_shared<Shares::Lease>(acquire(rule_bytes));
+  entry.uses.push_back({std::move(rules), acquire(kJumpBytes)});
+  return true;
+}
+
+void PolicyTable::retry_refused() {
+  std::erase_if(refused_, [](const auto& entry) { return !entry.second; });
+  for (auto& [ns, least] : refused_) {
+    if (!can_charge(ns, *least) || !retried_.insert(ns).second) continue;
+    least.reset();
+    mark_pods_dirty(ns);
+  }
+}
+
 // Sends the pod's packets through the chain of the policies that select it, if any do.
-void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, Direction direction,
+void PolicyTable::isolate_pod(const NamespacedName& key, Entry& entry, Direction direction,
                               nft::Items& items) {
+  const PolicyPod& pod = entry.pod;
+  bool is_selected = false;
   std::vector<Rule> rules;
   std::vector<std::string> names;
   for (auto it = policies_.lower_bound({key.ns, ""});
@@ -458,9 +513,12 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
     const Policy& policy = it->second.policy;
     if (!(direction == Direction::in ? policy.ingress : policy.egress)) continue;
     if (!policy.pods.matches(pod.labels)) continue;
-    names.push_back(it->first.name);
-    if (it->second.disabled) continue;
+    is_selected = true;
     const nft::Items& allowed = direction == Direction::in ? it->second.in : it->second.out;
+    const bool allows = !it->second.disabled && !allowed.chains.empty();
+    if (allows && !charge(it->first, it->second, entry)) continue;
+    names.push_back(it->first.name);
+    if (!allows) continue;
     comparisons_ += allowed.sets.size();
     items.sets.insert(allowed.sets.begin(), allowed.sets.end());
     for (const auto& chain : allowed.chains) {
@@ -468,7 +526,7 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
       rules.push_back(Rule().verdict({nft::Verdict::Type::jump, chain.first}));
     }
   }
-  if (names.empty()) return;
+  if (!is_selected) return;
   rules.push_back(Rule().verdict({nft::Verdict::Type::drop, ""}));
   const std::string name = chain_name(direction == Direction::in ? "in" : "out", key.ns, names);
   nft::RulesPtr& cached = chains_[name];
@@ -536,10 +594,11 @@ void PolicyTable::update_pod(const NamespacedName& key) {
     const PolicyPod& pod = it->second.pod;
     const bool local = it->second.local;
     const auto name = std::string_view(key.name).substr(0, key.name.find('/'));
+    it->second.uses.clear();
     const bool computed = isolate({"rules", "v1/pods", key.ns, name, pod.uid}, [&] {
       add_memberships(key, pod, items);
-      if (local) isolate_pod(key, pod, Direction::in, items);
-      if (local) isolate_pod(key, pod, Direction::out, items);
+      if (local) isolate_pod(key, it->second, Direction::in, items);
+      if (local) isolate_pod(key, it->second, Direction::out, items);
     });
     it->second.unselected = computed && items.chains.empty();
     if (!computed) items = local ? drop_all_traffic(pod.address) : nft::Items();
@@ -549,12 +608,22 @@ void PolicyTable::update_pod(const NamespacedName& key) {
 
 std::size_t PolicyTable::recompute_some() {
   constexpr std::size_t kCostOfPod = 50;
-  for (const std::string& ns : std::exchange(dirty_namespaces_, {})) mark_pods_dirty(ns);
+  const auto add_dirty_namespaces = [this] {
+    for (const std::string& ns : std::exchange(dirty_namespaces_, {})) mark_pods_dirty(ns);
+  };
+  add_dirty_namespaces();
   for (comparisons_ = 0; comparisons_ < kComparisonsAtOnce && !dirty_.empty();
        comparisons_ += kCostOfPod) {
     update_pod(dirty_.extract(dirty_.begin()).value());
   }
   comparisons_ = 0;
+  add_dirty_namespaces();  // those that were displaced
+  if (dirty_.empty()) retry_refused();
+  if (dirty_.empty()) {
+    displaced_.clear();
+    retried_.clear();
+    std::erase_if(chains_, [](const auto& chain) { return chain.second.use_count() == 1; });
+  }
   return dirty_.size();
 }
 

@@ -12,14 +12,18 @@
 //
 // A policy that is too large, fails to compile or is quarantined fails closed: it isolates its pods
 // and allows nothing. Likewise, all traffic of a pod whose rules cannot be computed is dropped.
+//
+// Namespaces share the memory for the rules of local pods. What does not fit allows nothing either.
 #pragma once
 
 #include <map>
+#include <memory>
 #include <set>
 #include <string>
 #include <vector>
 
 #include "policy_model.hpp"
+#include "skiff/lib/base/shares.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
 #include "skiff/lib/linux/nft_state.hpp"
 
@@ -28,7 +32,8 @@ namespace skiff::network {
 // Replaces a family's table with one that has no policies.
 void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip);
 
-// Covers one IP family. Pod addresses and IP blocks of the other family are ignored.
+// Covers one IP family. Pod addresses and IP blocks of the other family are ignored. Do not move a
+// table that has pods.
 class PolicyTable {
  public:
   explicit PolicyTable(bool v6 = false) : ip_(nft::ip_header(v6)) {}
@@ -37,6 +42,9 @@ class PolicyTable {
   // Makes an egress rule whose IP block covers `pods` also allow `dns`, the address of cluster DNS,
   // which other clusters run in pods. Call before the first policy.
   void set_cluster_dns(const IpAddress& dns, const Prefix& pods) { dns_.emplace(dns, pods); }
+  // Sets the estimated bytes, in this process and the kernel, that the rules of local pods may
+  // take. It applies to the pods that are recomputed from now on.
+  void set_capacity(std::size_t bytes) { account_->set_capacity(bytes); }
   // A document that is not set, or null labels, mean that the object was deleted.
   void set_policy(const api::NamespacedName& key, api::networkingv1::NetworkPolicy document);
   void set_namespace(const std::string& name, const api::Value* labels);
@@ -61,10 +69,16 @@ class PolicyTable {
   }
 
  private:
+  // The memory for applying one policy to one pod, in one direction.
+  struct Use {
+    std::shared_ptr<Shares::Lease> rules;  // shared by all pods of the policy
+    Shares::Lease jump;
+  };
   struct Entry {
     PolicyPod pod;
     bool local = false;
     bool unselected = false;
+    std::vector<Use> uses;
   };
   template <class T>
   struct Referenced {
@@ -79,6 +93,8 @@ class PolicyTable {
     nft::Items in, out;     // one chain and its sets; empty if nothing is allowed
     std::size_t bytes = 0;  // approximate size in a batch
     bool disabled = false;
+    std::string uid;
+    std::weak_ptr<Shares::Lease> lease;  // while a pod uses the rules
   };
 
   void count_references(const Policy& policy, bool add);
@@ -93,8 +109,12 @@ class PolicyTable {
   void recompute_all();
   void update_pod(const api::NamespacedName& key);
   void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items);
-  void isolate_pod(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
+  void isolate_pod(const api::NamespacedName& key, Entry& entry, Direction direction,
                    nft::Items& items);
+  // Adds a Use to `entry`, which may displace those of other namespaces. False if there is no room.
+  bool charge(const api::NamespacedName& key, CompiledPolicy& compiled, Entry& entry);
+  bool can_charge(const std::string& ns, std::size_t bytes) const;
+  void retry_refused();
   // False if the policy exceeds a limit.
   bool compile(const api::NamespacedName& key, Direction direction, CompiledPolicy& compiled) const;
   std::vector<nft::Rule> match_peers(const PolicyRule& rule, Direction direction,
@@ -110,10 +130,17 @@ class PolicyTable {
   std::map<api::NamespacedName, Entry> pods_;
   std::map<std::string, Referenced<std::vector<PolicyPods>>> groups_;        // by group_key()
   std::map<std::set<std::string>, Referenced<std::monostate>> named_ports_;  // by named_ports()
-  std::map<std::string, nft::RulesPtr> chains_;  // cached until a policy changes
+  std::map<std::string, nft::RulesPtr> chains_;  // while in use, until a policy changes
   std::set<api::NamespacedName> dirty_;
   std::set<std::string> dirty_namespaces_;  // whose pods are dirty too; "" for all
   std::set<std::string> overflowing_;       // namespaces logged since the last change of a policy
+  std::unique_ptr<Shares> account_ =
+      std::make_unique<Shares>(SIZE_MAX / 2, Shares::WhenLargest::refuse, "network_policy_bytes");
+  // The least that each namespace was refused; empty while its pods are recomputed to try again.
+  std::map<std::string, std::optional<std::size_t>> refused_;
+  // So that a recomputation ends: meanwhile, a namespace that was displaced takes only free memory,
+  // and each tries again at most once.
+  std::set<std::string> displaced_, retried_;
   std::uint32_t next_id_ = 1;
   std::size_t comparisons_ = 0;  // since recompute_some() was last entered or left
   nft::RulesetState ruleset_;

@@ -72,6 +72,16 @@ def test_the_namespace_with_the_most_service_rules_loses_first(server, editor):
     wait_for("the Service that fits now", lambda: curl(server.network, f"{address}:10000"), 120)
 
 
+def test_policies_that_do_not_fit_get_an_event(server, editor):
+    allow = {"ingress": [{"from": [{"podSelector": {}}], "ports": [{"port": 8080}]}] * 500}
+    for i in range(100):
+        editor.create(manifest("NetworkPolicy", f"p{i}", "networking.k8s.io/v1", spec={"podSelector": {}, **allow}))
+    editor.create(restricted_pod("web"))
+    editor.wait_ready("web")
+    editor.wait_list("events", fieldSelector="reason=TooManyRules,involvedObject.kind=NetworkPolicy")
+    check_another_namespace_works(server)
+
+
 @pytest.mark.parametrize("variables, size", [(50_000, 1), (9, 100_000)], ids=["many", "long"])
 def test_environments_are_built_in_turn_and_not_kept(server, editor, variables, size):
     def is_settled(pods):

@@ -134,6 +134,43 @@ TEST_CASE("after a change of policies, recomputing all pods changes nothing more
   }
 }
 
+TEST_CASE("the namespace with the most policy rules loses first, and stays isolated") {
+  PolicyTable table;
+  table.set_capacity(200'000);
+  const auto set_policies = [&](const std::string& ns, int count, bool exist = true) {
+    const api::Value document =
+        yaml("{metadata: {namespace: " + ns + "}, spec: {podSelector: {}, ingress: [{}]}}");
+    for (int i = 0; i < count; ++i) {
+      table.set_policy({ns, fmt::to_string(i)},
+                       exist ? NetworkPolicy(document) : api::absent<NetworkPolicy>());
+    }
+  };
+  const auto applied = [&](const std::string& ns) {
+    const nft::Changes all = table.take_everything();
+    CHECK(members(all, "ingress") >= 1);
+    return std::ranges::count_if(
+        all.chains, [&](const auto& chain) { return chain.name.starts_with("allow-in/" + ns); });
+  };
+  table.set_pod({"x", "a"}, pod(1, "a"), true);
+  table.set_pod({"y", "a"}, pod(2, "a"), true);
+  set_policies("x", 1000);
+  const auto alone = applied("x");
+  CHECK((alone > 40 && alone < 100));
+
+  set_policies("y", 10);
+  CHECK(applied("y") == 10);
+  CHECK(applied("x") == alone - 10);
+  set_policies("y", 1000);
+  CHECK(std::abs(applied("x") - applied("y")) <= 2);
+  set_policies("y", 1000, false);
+  CHECK(applied("x") == alone);
+
+  table.set_capacity(1);
+  table.set_pod({"x", "a"}, pod(1, "a"), true);
+  CHECK(applied("x") == 0);
+  CHECK_FALSE(table.is_unselected({"x", "a"}));
+}
+
 TEST_CASE("unset policyTypes are derived from the rules") {
   CHECK(parse_policy(*policy("{podSelector: {}}")).ingress);
   CHECK_FALSE(parse_policy(*policy("{podSelector: {}}")).egress);
