@@ -5,8 +5,9 @@ watches or writes grow faster than their size. Fails if one does, unless Kuberne
 ./dev bench growth clusters [REGEX]: the same for the CPU time and memory of many ordinary nodes, pods, Services and CRDs.
 
 ./dev bench growth attacks [--seed N] [--count N]: a restricted editor under a quota combines such inputs, on a server with
-512 MiB. With every fourth seed, a pair is repeated up to 48 MiB. Fails if the server ends, hangs, stays busy, logs an
-internal error, or does not start another namespace's pod, or if the kernel kills one of its helper processes."""
+512 MiB. With every fourth seed, a pair is repeated up to 48 MiB, and with every tenth, the memory is almost full before.
+Fails if the server ends, hangs, stays busy, logs an internal error, or does not start another namespace's pod, or if the
+kernel kills one of its helper processes."""
 import argparse
 import json
 import pathlib
@@ -28,6 +29,7 @@ FIELD_ITEMS = 8000  # 4n
 MIN_ATTACK_ITEMS, MAX_ATTACK_ITEMS = 128, 19_000
 # A cost that is linear, but many times its input, shows only if the input takes a good part of the server's memory.
 BULK_PERIOD, BULK_BYTES, MAX_BULK_COPIES = 4, 48 << 20, 500
+BALLAST_PERIOD = 10
 # Other objects may cost little until one of these exists, and by then the memory is full.
 ACTIVATING_KINDS = ("Pod", "Gateway")
 AIM_STALL_SECONDS, AIM_POD_SECONDS = 0.25, 2
@@ -147,7 +149,8 @@ def run_attacks():
     for seed in range(options.seed, options.seed + options.count):
         began = attacker.cpu_seconds()
         moves = choose_moves(attacker, fields, seed)
-        outcomes.append(outcome := attacker.attack(moves))
+        ballast = [(attacker.add_ballast,)] if seed % BALLAST_PERIOD == 1 else []
+        outcomes.append(outcome := attacker.attack(ballast + moves))
         failed = outcome.restarted or outcome.fault or None in (outcome.pod, outcome.peak_mib)
         seconds = 0 if outcome.restarted else attacker.cpu_seconds() - began
         server_seconds += seconds

@@ -265,6 +265,18 @@ class Attacker(Meter):
             del one["spec"]["nodeName"]
         return make_restricted(one)
 
+    def add_ballast(self):
+        """Fills the memory with objects that a controller holds, until just below where the server refuses more."""
+        path, annotations = self.api.path("poddisruptionbudgets"), {"ballast": "x" * 250_000}
+        for i in itertools.count():
+            one = manifest("PodDisruptionBudget", f"ballast-{i}", "policy/v1", {"annotations": annotations})
+            if not self.write("POST", path, json.dumps(one).encode()):
+                break
+            self.created.append(f"{path}/ballast-{i}")
+        self.refusals.pop()
+        for _ in range(i // 16):
+            self.send("DELETE", self.created.pop())
+
     def attack(self, moves):
         """`moves` are add_product or add_field, each with its arguments. Returns the Outcome."""
         pid, self.prober.longest, pod = self.server.process.pid, 0.0, None

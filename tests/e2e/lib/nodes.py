@@ -6,7 +6,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import signal
 import subprocess
 
@@ -125,8 +124,7 @@ class Node:
         node_state.end_pods(self.state)
         node_state.unmount_below(self.state, self.data)
         node_state.remove_network_namespaces(self.state)
-        for directory in self.state, self.data:
-            shutil.rmtree(directory, ignore_errors=True)
+        run("rm", "-rf", self.state, self.data, ok=False)  # shutil fails on the deepest volumes
 
     @contextlib.contextmanager
     def paused(self):
