@@ -40,6 +40,8 @@ std::size_t size_of_listeners(ListenerOwner owner) {
 }
 
 constexpr const char* kTooManyListeners = "The namespace has too many listeners";
+constexpr const char* kTooManyRoutes =
+    "The namespace has too many routes; newer ones may have no status";
 constexpr const char* kTooManyCombinations =
     "The namespace has too many combinations of listeners, hostnames and matches";
 
@@ -236,7 +238,9 @@ class Planner {
   template <class T>
   void collect_claims(const std::vector<Ptr<T>>& objects) {
     for (const Ptr<T>& object : objects) {
-      for (auto& [gateway_ns, hosts] : claimed_[&object->json()]) {
+      const auto claimed = claimed_.find(&object->json());
+      if (claimed == claimed_.end()) continue;
+      for (auto& [gateway_ns, hosts] : claimed->second) {
         plan_.claims.push_back({object.object(), {object->ns(), gateway_ns}, std::move(hosts)});
       }
     }
@@ -313,7 +317,11 @@ class Planner {
     const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route.kind()) + "s";
     const Activity::View view = activity_of(route, resource);
     AttachedRoute attached;
-    if (!isolate(view, [&] { attached = attach_route(route); })) co_return record_dropped(route);
+    if (!result_budget_.take(route.ns(), size_of_results(route))) {
+      if (!without_results_.insert(route.ns()).second) co_return record_dropped(route);
+      attached.rejection = kTooManyRoutes;
+    }
+    if (!isolate(view, [&] { attach_route(route, attached); })) co_return record_dropped(route);
     std::vector<std::string> invalid;
     for (MatchPatterns& match : attached.matches) {
       bool valid = true;
@@ -359,25 +367,32 @@ class Planner {
     return found == parents.end() ? nullptr : &found->second;
   }
 
-  AttachedRoute attach_route(GatewayRoute route) {
-    AttachedRoute out;
+  // About the memory of the route's ParentResults.
+  std::size_t size_of_results(GatewayRoute route) const {
+    std::size_t bytes = 0;
+    for (const auto parent : route.spec().parent_refs()) {
+      if (listeners_of(parent, route.ns()) != nullptr) bytes += kRouteBytes;
+    }
+    return bytes;
+  }
+
+  void attach_route(GatewayRoute route, AttachedRoute& out) {
     for (const auto parent : route.spec().parent_refs()) {
       const Listeners* listeners = listeners_of(parent, route.ns());
       if (listeners == nullptr) continue;
       out.parents.push_back({Document(parent), {attach(route, parent, *listeners, out)}});
     }
-    if (out.parents.empty()) return out;
+    if (out.parents.empty()) return;
     const Condition refs = evaluate_backends(route, out.attachments);
     for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
     out.omission = unsupported_in_route(route).ignored_message();
-    if (out.hosts == 0 || !out.rejection.empty()) return out;
+    if (out.hosts == 0 || !out.rejection.empty()) return;
     if (!claim_hosts(route, out.attachments) ||
         !budget_.take(route.ns(), out.hosts * size_per_host(route))) {
       out.rejection = kTooManyCombinations;
     } else {
       out.matches = patterns_of_route(route);
     }
-    return out;
   }
 
   void serve_route(GatewayRoute route, AttachedRoute attached) {
@@ -398,7 +413,9 @@ class Planner {
       const auto resolve = [&](gatewayv1::BackendObjectReference backend) {
         return resolve_backend(route, l, backend);
       };
-      for (Route& created : ingress::routes_of(route, hosts_on_listener(l, route), resolve)) {
+      std::vector<Route> routes = ingress::routes_of(route, hosts_on_listener(l, route), resolve);
+      if (inputs_.allocates_ports) continue;  // the controller needs only the policies' results
+      for (Route& created : routes) {
         bind_to_listener(created, l);
         plan_.routes.push_back(std::move(created));
       }
@@ -500,7 +517,8 @@ class Planner {
       listener_set_listeners_;  // by their owner
   // Separate, so that a new listener displaces no route, and a route keeps its hosts when its
   // matches do not fit.
-  NamespaceBudget listener_budget_, host_budget_, budget_;
+  NamespaceBudget listener_budget_, host_budget_, result_budget_, budget_;
+  std::set<std::string> without_results_;  // namespaces that have used up `result_budget_`
   PatternBudget pattern_budget_;
   using HostsByNamespace = std::map<std::string, std::set<std::string>, std::less<>>;
   std::map<const Value*, HostsByNamespace> claimed_;  // by object, then by the Gateway's namespace

@@ -8,7 +8,7 @@
 namespace skiff::ingress {
 
 struct GatewayPlan {
-  std::vector<Route> routes;
+  std::vector<Route> routes;  // incomplete for the controller
   std::vector<GatewayListener> listeners;
   std::map<std::string, TlsSource> tls;  // by the names that routes and listeners use
   std::map<std::uint16_t, bool> ports;   // ports to open, and whether each uses TLS

@@ -9,7 +9,7 @@
 
 namespace skiff::ingress {
 
-// About the memory of a Route without its strings and lists.
+// The nominal size of a Route without its strings and lists.
 inline constexpr std::size_t kRouteBytes = 512;
 // The same for a host name in a table, such as HostOwners.
 inline constexpr std::size_t kHostBytes = 256;
@@ -32,7 +32,9 @@ class NamespaceBudget {
   }
 
  private:
-  const std::size_t limit_ = std::min<std::size_t>(16U << 20U, MemoryMonitor::limit() / 64);
+  // While routes are replaced, the node and the proxy together take about 16 times their nominal
+  // size. One new Gateway can cause that on a full server, whose reserve is an eighth.
+  const std::size_t limit_ = std::min<std::size_t>(16U << 20U, MemoryMonitor::limit() / 128);
   std::map<std::string, std::size_t> used_;
 };
 

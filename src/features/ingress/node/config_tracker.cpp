@@ -219,6 +219,11 @@ void ConfigTracker::log_oversized(const std::string& ns, const std::string& obje
 }
 
 void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
+  ports_.clear();
+  if (!served.routes.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
+  plan.routes.reserve(plan.routes.size() + served.routes.size());
+  std::ranges::move(served.routes, std::back_inserter(plan.routes));
+  has_sent_routes_ = has_sent_routes_ && routes_ == plan.routes;
   routes_ = std::move(plan.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);
@@ -228,10 +233,6 @@ void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGro
   for (CertificateUse& use : served.certificates) {
     certificates_.push_back({web_ports_.https, std::move(use)});
   }
-  ports_.clear();
-  if (!served.routes.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
-  routes_.reserve(routes_.size() + served.routes.size());
-  std::ranges::move(served.routes, std::back_inserter(routes_));
   ports_.merge(plan.ports);
   listeners_ = std::move(plan.listeners);
   tls_sources_ = std::move(plan.tls);
@@ -444,30 +445,30 @@ Task<Result<void>> ConfigTracker::send_changes(
   add_differences(&ConfigFrame::policies, policies_, sent_policies_, frames, removals);
   add_differences(&ConfigFrame::tls_settings, tls_settings_, sent_tls_settings_, frames, removals);
   for (ConfigFrame& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
-  if (sent_routes_ != routes_ || sent_listeners_ != listeners_ || sent_owners_ != owners_) {
+  if (!has_sent_routes_ || sent_listeners_ != listeners_ || sent_owners_ != owners_) {
     constexpr std::size_t kRoutesPerFrame = 256;
     SKIFF_CO_CHECK(co_await send_owners(&send));
     sent_owners_ = owners_;
-    sent_routes_.emplace().reserve(routes_.size());
+    has_sent_routes_ = false;
     sent_listeners_ = listeners_;
+    auto next = routes_.begin();
     for (bool more = true; more;) {
       std::vector<Route> list;
-      while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
-        list.push_back(sent_routes_->emplace_back(routes_[sent_routes_->size()]));
-      }
-      more = sent_routes_->size() < routes_.size();
+      while (list.size() < kRoutesPerFrame && next != routes_.end()) list.push_back(*next++);
+      more = next != routes_.end();
       ConfigFrame frame{.routes = std::move(list), .more = more};
       if (!more) frame.listeners = listeners_;
       SKIFF_CO_CHECK(co_await send(std::move(frame)));
       if (more) co_await yield();  // sending does not have to suspend
     }
+    has_sent_routes_ = true;
   }
   for (ConfigFrame& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
   co_return Result<void>();
 }
 
 void ConfigTracker::forget_sent() {
-  sent_routes_.reset();
+  has_sent_routes_ = false;
   sent_identities_.reset();
   sent_pools_.clear();
   sent_tls_settings_.clear();

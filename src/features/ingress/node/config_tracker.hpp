@@ -109,7 +109,7 @@ class ConfigTracker {
   using Reports = std::map<std::string, std::set<std::string>>;  // by namespace
   Reports reports_, earlier_reports_;  // of the current plan, and of the one before
 
-  std::optional<std::vector<Route>> sent_routes_;
+  bool has_sent_routes_ = false;
   std::optional<std::vector<ServerIdentity>> sent_identities_;
   CertificateRequests sent_certificate_requests_;
   std::vector<GatewayListener> sent_listeners_;

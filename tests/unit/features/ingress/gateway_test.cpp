@@ -4,6 +4,7 @@
 #include "policy/cors.hpp"
 #include "routing/router.hpp"
 #include "server/gateway_status.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "support/loop.hpp"
 
 namespace gateway_test {
@@ -236,6 +237,23 @@ TEST_CASE("a request matches only the routes of the most specific listener") {
   c.sync();
   CHECK(c.served(80, "b", "/") == "httproute/a/r");
   CHECK(c.served(80, "a.example", "/").empty());
+}
+
+TEST_CASE("the results for a namespace's routes are bounded, and the last one says so") {
+  const MemoryMonitor memory([] { return std::size_t{16} << 20U; });  // for 256 results
+  GatewayCluster c;
+  c.listen("a", "");
+  c.gateway("b", "listeners: [{name: l, protocol: HTTP, port: 8080}]");
+  for (int i = 0; i < 1000; ++i) c.route("a", fmt::format("r{}", i), kToWeb);
+  c.route("b", "r", kToWeb);
+  c.sync();
+  CHECK(c.results.routes.size() == 256 + 1 + 1);
+  CHECK(c.results.routes.at("httproute/a/r0").at(0).conditions.at(0).status);
+  CHECK(c.results.routes.at("httproute/a/r256")
+            .at(0)
+            .conditions.at(0)
+            .message.starts_with("The namespace has too many routes"));
+  CHECK(c.served(8080, "b", "/") == "httproute/b/r");
 }
 
 TEST_CASE("a Gateway with settings that cannot be honored opens no port") {
