@@ -20,7 +20,6 @@ using nft::Slot;
 
 namespace {
 
-constexpr std::string_view kPolicyResource = "networking.k8s.io/v1/networkpolicies";
 constexpr std::uint32_t kDestinationPort = 2;  // offset in the headers of TCP, UDP and SCTP
 
 netlink::Bytes mark(std::uint32_t v) {
@@ -47,9 +46,6 @@ const nft::Verdict kAccept{nft::Verdict::Type::accept, ""};
 constexpr std::size_t kMaxNftRules = 30'000, kMaxIntervalSets = 2'000, kMaxGroups = 5'000;
 // Elements for one pod in the groups and named ports of one namespace's policies.
 constexpr std::size_t kMaxElementsPerPod = 500;
-// Memory of the desired state, a batch and the kernel together: for a policy's chain, for each byte
-// of its rules, and for a pod's jump to it.
-constexpr std::size_t kChainBytes = 2048, kCopiesOfRules = 4, kJumpBytes = 768;
 constexpr std::size_t kMaxInlineIntervals = 2;
 constexpr std::size_t kLargePolicyBytes = 8 * 1024;
 constexpr std::size_t kComparisonsAtOnce = 50'000;  // a few milliseconds
@@ -103,17 +99,6 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
       "network",
       "failed to apply a NetworkPolicy: it isolates its pods and allows nothing; make it smaller",
       {{"policy", key.to_string()}, {"error", cause}});
-}
-
-void report_refusal(const NamespacedName& key, const std::string& uid) {
-  constexpr std::string_view kCause =
-      "a node's memory for NetworkPolicy rules is used up, and no other namespace has more of it";
-  log_oversized_policy(key, kCause);
-  const Activity activity("report", key.ns, key.name, kPolicyResource, uid);
-  activity.report("TooManyRules",
-                  fmt::format("this policy and possibly others allow nothing for some pods: {}; "
-                              "use fewer or smaller policies",
-                              kCause));
 }
 
 // Returns true if the number of namespaces changes to or from one, or is zero.
@@ -461,43 +446,6 @@ bool PolicyTable::compile(const NamespacedName& key, Direction direction,
   items.chains[chain_name(in ? "allow-in" : "allow-out", key.ns, {key.name})] =
       std::make_shared<const std::vector<Rule>>(std::move(rules));
   return true;
-}
-
-bool PolicyTable::can_charge(const std::string& ns, std::size_t bytes) const {
-  return displaced_.contains(ns) ? bytes <= account_->available()
-                                 : account_->can_acquire(ns, bytes);
-}
-
-bool PolicyTable::charge(const NamespacedName& key, CompiledPolicy& compiled, Entry& entry) {
-  std::shared_ptr<Shares::Lease> rules = compiled.lease.lock();
-  const std::size_t rule_bytes =
-      rules && *rules ? 0 : kChainBytes + kCopiesOfRules * compiled.bytes;
-  if (const std::size_t bytes = rule_bytes + kJumpBytes; !can_charge(key.ns, bytes)) {
-    const auto [least, is_first] = refused_.try_emplace(key.ns);
-    least->second = std::min(least->second.value_or(bytes), bytes);
-    if (is_first) report_refusal(key, compiled.uid);
-    return false;
-  }
-  const auto acquire = [&](std::size_t bytes) {
-    Shares::Lease lease = account_->acquire(key.ns, bytes);
-    lease.on_revoked([this, ns = key.ns] {
-      displaced_.insert(ns);
-      dirty_namespaces_.insert(ns);
-    });
-    return lease;
-  };
-  if (rule_bytes > 0) compiled.lease = rules = std::make_shared<Shares::Lease>(acquire(rule_bytes));
-  entry.uses.push_back({std::move(rules), acquire(kJumpBytes)});
-  return true;
-}
-
-void PolicyTable::retry_refused() {
-  std::erase_if(refused_, [](const auto& entry) { return !entry.second; });
-  for (auto& [ns, least] : refused_) {
-    if (!can_charge(ns, *least) || !retried_.insert(ns).second) continue;
-    least.reset();
-    mark_pods_dirty(ns);
-  }
 }
 
 // Sends the pod's packets through the chain of the policies that select it, if any do.

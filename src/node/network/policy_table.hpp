@@ -29,6 +29,8 @@
 
 namespace skiff::network {
 
+inline constexpr std::string_view kPolicyResource = "networking.k8s.io/v1/networkpolicies";
+
 // Replaces a family's table with one that has no policies.
 void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip);
 
