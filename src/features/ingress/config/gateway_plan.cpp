@@ -196,6 +196,7 @@ class Planner {
       rejected[set.key()] = rejected_listener_set("ParentNotAccepted", "The Gateway is gone");
       return;
     }
+    if (!result_budget_.take(set.ns(), kRouteBytes)) return;
     PlannedGateway& gateway = *parent->second;
     Listeners& listeners = listener_set_listeners_[set.key()];
     if (!gateway.listener_set_namespaces.allows(set.ns(), inputs_)) {
@@ -309,6 +310,7 @@ class Planner {
     std::size_t hosts = 0;  // that it serves on all of them together
     std::vector<ParentResult> parents;
     std::vector<MatchPatterns> matches;
+    bool fits = true;       // into `result_budget_`
     std::string rejection;  // why the route is not served
     std::string omission;   // what has no effect in a route that is served
   };
@@ -317,10 +319,7 @@ class Planner {
     const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route.kind()) + "s";
     const Activity::View view = activity_of(route, resource);
     AttachedRoute attached;
-    if (!result_budget_.take(route.ns(), size_of_results(route))) {
-      if (!without_results_.insert(route.ns()).second) co_return record_dropped(route);
-      attached.rejection = kTooManyRoutes;
-    }
+    attached.fits = result_budget_.take(route.ns(), size_of_results(route));
     if (!isolate(view, [&] { attach_route(route, attached); })) co_return record_dropped(route);
     std::vector<std::string> invalid;
     for (MatchPatterns& match : attached.matches) {
@@ -387,8 +386,10 @@ class Planner {
     for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
     out.omission = unsupported_in_route(route).ignored_message();
     if (out.hosts == 0 || !out.rejection.empty()) return;
-    if (!claim_hosts(route, out.attachments) ||
-        !budget_.take(route.ns(), out.hosts * size_per_host(route))) {
+    const bool has_hosts = claim_hosts(route, out.attachments);
+    if (!out.fits) {
+      out.rejection = kTooManyRoutes;
+    } else if (!has_hosts || !budget_.take(route.ns(), out.hosts * size_per_host(route))) {
       out.rejection = kTooManyCombinations;
     } else {
       out.matches = patterns_of_route(route);
@@ -421,6 +422,7 @@ class Planner {
       }
     }
     if (attached.parents.empty()) return;
+    if (!attached.fits && !without_results_.insert(route.ns()).second) return;
     plan_.results.routes[route_name(route)] = std::move(attached.parents);
   }
 
@@ -518,7 +520,8 @@ class Planner {
   // Separate, so that a new listener displaces no route, and a route keeps its hosts when its
   // matches do not fit.
   NamespaceBudget listener_budget_, host_budget_, result_budget_, budget_;
-  std::set<std::string> without_results_;  // namespaces that have used up `result_budget_`
+  std::set<std::string>
+      without_results_;  // namespaces; only the first route that does not fit has one
   PatternBudget pattern_budget_;
   using HostsByNamespace = std::map<std::string, std::set<std::string>, std::less<>>;
   std::map<const Value*, HostsByNamespace> claimed_;  // by object, then by the Gateway's namespace

@@ -170,7 +170,10 @@ const GatewayReferences::Policy* GatewayReferences::use_backend(const Namespaced
   const auto target = targets_.find(service);
   if (target != targets_.end() && target->second.gateways.size() < kMaxAncestors &&
       target->second.gateways.insert(gateway).second) {
-    for (Policy* policy : target->second.policies) policy->gateways.insert(gateway);
+    for (Policy* policy : target->second.policies) {
+      if (!result_budget_.take(service.ns, kRouteBytes)) break;
+      policy->gateways.insert(gateway);
+    }
   }
   return policy_of(service, port);
 }

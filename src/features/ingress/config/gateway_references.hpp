@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include "config/gateway.hpp"
+#include "config/namespace_budget.hpp"
 #include "config/reference_grant.hpp"
 
 namespace skiff::ingress {
@@ -77,6 +78,7 @@ class GatewayReferences {
   GrantIndex grants_;
   std::map<NamespacedName, Policy> policies_;
   std::map<NamespacedName, Target> targets_;  // by Service
+  NamespaceBudget result_budget_;  // a policy that exceeds it applies, but its status is incomplete
 };
 
 }  // namespace skiff::ingress

@@ -245,8 +245,11 @@ TEST_CASE("the results for a namespace's routes are bounded, and the last one sa
   c.listen("a", "");
   c.gateway("b", "listeners: [{name: l, protocol: HTTP, port: 8080}]");
   for (int i = 0; i < 1000; ++i) c.route("a", fmt::format("r{}", i), kToWeb);
+  c.route("a", "last", kToWeb + ", hostnames: [kept.example]");
   c.route("b", "r", kToWeb);
   c.sync();
+  CHECK(std::ranges::any_of(
+      c.node.claims, [](const HostClaim& claim) { return claim.hosts.contains("kept.example"); }));
   CHECK(c.results.routes.size() == 256 + 1 + 1);
   CHECK(c.results.routes.at("httproute/a/r0").at(0).conditions.at(0).status);
   CHECK(c.results.routes.at("httproute/a/r256")
@@ -254,6 +257,23 @@ TEST_CASE("the results for a namespace's routes are bounded, and the last one sa
             .conditions.at(0)
             .message.starts_with("The namespace has too many routes"));
   CHECK(c.served(8080, "b", "/") == "httproute/b/r");
+}
+
+TEST_CASE("the results for ListenerSets and BackendTLSPolicies are bounded") {
+  const MemoryMonitor memory([] { return std::size_t{16} << 20U; });  // for 256 results
+  GatewayCluster c;
+  c.listen("a", "");
+  c.route("a", "r", kToWeb);
+  for (int i = 0; i < 300; ++i) {
+    const std::string name = fmt::format("n{}", i);
+    c.policy(name, "");
+    c.inputs.listener_sets.push_back(gateway_object<gatewayv1::ListenerSet>(
+        "ListenerSet", "b", name, "parentRef: {name: g, namespace: a}"));
+  }
+  c.sync();
+  CHECK(c.results.listener_sets.size() == 256);
+  CHECK(c.results.backend_policies.size() == 256);
+  CHECK(c.node.tls.at(c.node.routes.at(0).backends.at(0).tls).server_name == "n0");
 }
 
 TEST_CASE("a Gateway with settings that cannot be honored opens no port") {
