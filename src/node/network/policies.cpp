@@ -208,8 +208,9 @@ struct PolicyController::State {
                     "it; load nf_tables, or run the pod on another node"};
   }
 
-  Task<void> wait_for_starting_pod() {
-    while (awaited_generation <= applied_generation) co_await changed.wait();
+  // Neither a pod that starts nor the repair of a flushed table may be delayed.
+  Task<void> wait_for_urgent_work() {
+    while (awaited_generation <= applied_generation && !rules.check_due()) co_await changed.wait();
   }
 
   Task<Result<void>> wait_applied(std::uint64_t target) {
@@ -330,7 +331,7 @@ Task<void> PolicyController::State::run() {
       const auto count = static_cast<std::int64_t>(tables.front().policies());
       if (count > 0) {
         const Duration pause = std::min(kMaxPause, kPausePerPolicy * count);
-        co_await race(env.clock->sleep_for(pause), wait_for_starting_pod());
+        co_await race(env.clock->sleep_for(pause), wait_for_urgent_work());
       }
       continue;
     }

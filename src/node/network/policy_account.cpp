@@ -11,6 +11,7 @@ namespace {
 // Memory of the desired state, a batch and the kernel together: for a policy's chain, for each byte
 // of its rules, and for a pod's jump to it.
 constexpr std::size_t kChainBytes = 2048, kCopiesOfRules = 4, kJumpBytes = 768;
+constexpr std::size_t kSetReferenceBytes = 160;  // each pod lists the sets of its policies
 
 void report_refusal(const api::NamespacedName& key, const std::string& uid) {
   constexpr std::string_view kCause =
@@ -35,7 +36,9 @@ bool PolicyTable::charge(const api::NamespacedName& key, CompiledPolicy& compile
   std::shared_ptr<Shares::Lease> rules = compiled.lease.lock();
   const std::size_t rule_bytes =
       rules && *rules ? 0 : kChainBytes + kCopiesOfRules * compiled.bytes;
-  if (const std::size_t bytes = rule_bytes + kJumpBytes; !can_charge(key.ns, bytes)) {
+  const std::size_t pod_bytes =
+      kJumpBytes + kSetReferenceBytes * (compiled.in.sets.size() + compiled.out.sets.size());
+  if (const std::size_t bytes = rule_bytes + pod_bytes; !can_charge(key.ns, bytes)) {
     const auto [least, is_first] = refused_.try_emplace(key.ns);
     least->second = std::min(least->second.value_or(bytes), bytes);
     if (is_first) report_refusal(key, compiled.uid);
@@ -50,7 +53,7 @@ bool PolicyTable::charge(const api::NamespacedName& key, CompiledPolicy& compile
     return lease;
   };
   if (rule_bytes > 0) compiled.lease = rules = std::make_shared<Shares::Lease>(acquire(rule_bytes));
-  entry.uses.push_back({std::move(rules), acquire(kJumpBytes)});
+  entry.uses.push_back({std::move(rules), acquire(pod_bytes)});
   return true;
 }
 
