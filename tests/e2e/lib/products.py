@@ -229,6 +229,13 @@ def budgets_and_pods(n):
     yield from (remote_pod(i, {"app": f"a{i}"}) for i in range(n))
 
 
+@product(25, by_nature=True)
+def budgets_and_common_pods(n):
+    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "a"}}}
+    yield from (manifest("PodDisruptionBudget", f"b{i}", "policy/v1", spec=spec) for i in range(n))
+    yield from (remote_pod(i, {"app": "a"}) for i in range(n))
+
+
 def idle_workload(kind, name, app):
     template = {"metadata": {"labels": {"app": app}}, "spec": demo_pod("a")["spec"]}
     spec = {"replicas": 0, "selector": {"matchLabels": {"app": app}}, "template": template}

@@ -24,12 +24,15 @@ class BudgetTally final : public PodTally {
   // The pods' controllers, by UID, API version, kind and name.
   using Owners = std::map<std::array<std::string, 4>, Owner>;
 
+  // Keeps its estimated size in `total_bytes`, which must outlive it.
   BudgetTally(metav1::LabelSelector selector_spec, api::LabelSelector selector,
-              std::vector<PodPtr> initial)
+              std::vector<PodPtr> initial, std::size_t& total_bytes)
       : PodTally(std::move(initial)),
+        total_bytes_(total_bytes),
         selector_spec_(selector_spec),
         selector_(std::move(selector)) {}
   BudgetTally(const BudgetTally&) = delete;
+  ~BudgetTally() override { total_bytes_ -= bytes_; }
 
   bool applies_to(policyv1::PodDisruptionBudget budget) const {
     return budget.spec().selector() == *selector_spec_;
@@ -48,13 +51,18 @@ class BudgetTally final : public PodTally {
   // The names of the pods without a controller.
   const std::set<std::string>& unmanaged() const { return unmanaged_; }
 
+  bool is_placeholder = false;  // it has no pods, and serves only to match changed ones
+
  private:
   struct Selected {
     std::optional<Owners::iterator> owner;
     bool active;  // not being deleted
     bool healthy;
+    std::size_t bytes = 256;
   };
 
+  std::size_t& total_bytes_;
+  std::size_t bytes_ = 0;
   Document<metav1::LabelSelector> selector_spec_;
   api::LabelSelector selector_;
   std::map<std::string, Selected> pods_;
@@ -72,6 +80,9 @@ struct BudgetPlan {
 // An eviction that was granted and did not happen is forgotten after this.
 constexpr Duration kDeletionTimeout = 2min;
 constexpr Duration kScaleRetryDelay = 30s;
+// Tallies only save time. Kept for all PDBs that select the same pods, they would take the product
+// of both in memory, so those beyond these bounds are built again for each reconcile.
+constexpr std::size_t kMaxTalliesPerPod = 2, kTallyBytesPerPod = 2048, kMinTallyBytes = 1 << 20;
 
 // Removes the evictions that have taken effect or timed out from status.disruptedPods.
 void prune_disrupted_pods(BudgetPlan& plan, api::MapView<std::string> disrupted,
@@ -118,6 +129,8 @@ PodCounts required_counts(policyv1::PodDisruptionBudgetSpec spec, std::int64_t p
 void BudgetTally::set(const std::string& name, const PodPtr& pod) {
   if (const auto old = pods_.extract(name)) {
     if (old.mapped().healthy) --healthy_;
+    bytes_ -= old.mapped().bytes;
+    total_bytes_ -= old.mapped().bytes;
     const auto owner = old.mapped().owner;
     if (owner && --(*owner)->second.pods == 0) owners_.erase(*owner);
     unmanaged_.erase(name);
@@ -130,11 +143,16 @@ void BudgetTally::set(const std::string& name, const PodPtr& pod) {
                                        reference.name()})
                          .first;
     Owner& owner = (*selected.owner)->second;
-    if (owner.pods++ == 0) owner.reference = Document(reference);
+    if (owner.pods++ == 0) {
+      owner.reference = Document(reference);
+      selected.bytes += 2 * owner.reference->json().footprint();
+    }
   } else {
     unmanaged_.insert(name);
   }
   if (selected.healthy) ++healthy_;
+  bytes_ += selected.bytes;
+  total_bytes_ += selected.bytes;
   pods_.emplace(name, selected);
 }
 
@@ -252,6 +270,7 @@ class DisruptionController final : public LoopController {
   RestMapper mapper_{resource<Crd>()};
   metrics::Counter& examined_ = examined_objects(context_.env, "disruption");
   const bool incremental_ = sees_all_changes(context_.env);
+  std::size_t tally_bytes_ = 0;
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
 
@@ -266,8 +285,12 @@ void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& cur
         // A PDB without a tally is in the queue.
         const auto tally = tallies_.find(budget->key());
         if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
-        tally->second->record(pod->name(), current);
         enqueue(tally->first);
+        if (tally->second->is_placeholder || matching.size() >= kMaxTalliesPerPod) {
+          tallies_.erase(tally);
+        } else {
+          tally->second->record(pod->name(), current);
+        }
         matching.insert(budget->name());
       }
     }
@@ -283,14 +306,20 @@ void DisruptionController::pod_changed(const PodPtr& previous, const PodPtr& cur
 Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(
     policyv1::PodDisruptionBudget budget) {
   const auto known = tallies_.find(budget.key());
-  if (incremental_ && known != tallies_.end() && known->second->applies_to(budget)) {
+  if (incremental_ && known != tallies_.end() && !known->second->is_placeholder &&
+      known->second->applies_to(budget)) {
     return known->second;
   }
   const metav1::LabelSelector spec = budget.spec().selector();
   SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::from(spec.json()));
-  auto tally =
-      std::make_shared<BudgetTally>(spec, selector, pod_candidates(pods_, budget.ns(), selector));
-  tallies_.insert_or_assign(budget.key(), tally);
+  auto tally = std::make_shared<BudgetTally>(
+      spec, selector, pod_candidates(pods_, budget.ns(), selector), tally_bytes_);
+  auto kept = tally;
+  if (tally_bytes_ > kMinTallyBytes + pods_.size() * kTallyBytesPerPod) {
+    kept = std::make_shared<BudgetTally>(spec, selector, std::vector<PodPtr>(), tally_bytes_);
+    kept->is_placeholder = true;
+  }
+  tallies_.insert_or_assign(budget.key(), std::move(kept));
   return tally;
 }
 
