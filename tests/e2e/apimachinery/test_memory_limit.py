@@ -246,7 +246,7 @@ def test_small_updates_cannot_use_up_a_full_server(api):
     refusal = next(response.body for response in grown if response.status != 200)
     assert refusal["code"] == 429 and "low on memory" in refusal["message"]
     api.post("/api/v1/namespaces/kube-public/configmaps", "still-small")
-    full.patch("cm", names[0], {"data": {"k": ""}})
+    full.delete("cm", names[0])
     full.expect(200, "DELETE", full.path("cm"))
 
 

@@ -3,6 +3,7 @@ import pytest
 
 from clusters import curl
 from common import wait_for
+from growth import Attacker
 from manifests import RESTRICTED, binding, demo_pod, manifest, service
 from memory_cgroup import limit_memory, peak_kib
 from nodes import Server
@@ -97,3 +98,31 @@ def test_environments_are_built_in_turn_and_not_kept(server, editor, variables, 
     other.create(demo_pod("large", {"envFrom": sources[:1]}))
     other.wait_ready("large", seconds=120)
     editor.wait_list("pods", is_settled, seconds=240)
+
+
+def test_disruption_budgets_do_not_each_keep_their_common_pod(server, editor):
+    owner = {"apiVersion": "example.test/v1", "kind": "Owner", "name": "x" * 200_000, "uid": "u", "controller": True}
+    pod = restricted_pod("web")
+    pod["metadata"]["ownerReferences"] = [owner]
+    spec = {"minAvailable": 0, "selector": {}}
+    editor.create(*(manifest("PodDisruptionBudget", f"b{i}", "policy/v1", spec=spec) for i in range(1500)))
+    editor.create(pod)
+    editor.wait_list("pdb", lambda budgets: all(b["status"]["currentHealthy"] == 1 for b in budgets), seconds=120)
+    check_another_namespace_works(server)
+
+
+def test_a_full_server_refuses_to_exchange_padding_for_rules():
+    attacker = Attacker()
+    editor, rule = attacker.writer, {"from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]}
+    rule["ports"] = [{"protocol": protocol, "port": 80} for protocol in ("TCP", "UDP", "SCTP")]
+
+    def policy(i, padding, rules):
+        metadata, spec = {"annotations": {"a": "x" * padding}}, {"podSelector": {"matchLabels": {"a": "b"}}}
+        return manifest("NetworkPolicy", f"p{i}", "networking.k8s.io/v1", metadata, spec={**spec, "ingress": rules})
+
+    editor.create(*(policy(i, 20_000, []) for i in range(1500)))
+    attacker.add_ballast()
+    responses = (editor.request("PUT", editor.path("netpol", f"p{i}"), policy(i, 0, [rule] * 90)) for i in range(1500))
+    assert next(response.status for response in responses if response.status != 200) == 429
+    attacker.victim.create(demo_pod("web"))
+    attacker.victim.wait_ready("web")

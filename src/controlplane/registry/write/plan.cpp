@@ -184,14 +184,28 @@ bool is_small_namespace(const Core& core, const std::string& ns, std::size_t add
 
 constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
 
-// Whether an update may make its object larger while memory is low. Small changes add up, so a
-// large namespace must stop before it uses up the reserve. A pod cannot end without its status.
-bool may_grow_in_low_memory(const Call& call, std::size_t before, std::size_t after) {
+// Whether an update of `before` bytes to `after` may be stored while memory is low.
+bool may_update_in_low_memory(const Call& call, const Plan& plan, std::size_t before,
+                              std::size_t after) {
+  constexpr std::size_t kMaxSlackBytes = 64;  // such as from "true" to "false"
   if (after > std::max(kSmallBytes, before + kMaxGrowthBytes)) return false;
-  if (MemoryMonitor::available() > MemoryMonitor::limit() / 16 * 3) return true;
   const api::Resource& r = call.resource;
-  return !r.namespaced || (r.is("", "pods") && call.target.subresource == "status") ||
-         is_small_namespace(call.core, call.target.ns, after - before);
+  if (!r.namespaced || MemoryMonitor::available() > MemoryMonitor::limit() / 16 * 3) return true;
+  // Small changes add up, and a new spec of the same size can cost the controllers far more. So
+  // before it uses up the reserve, a large namespace gets only what ends or keeps running things.
+  const bool in_process = !call.context.authorize_revision;
+  if (call.target.subresource == "status" &&
+      (r.is("", "pods") || (in_process && r.is("batch", "jobs")))) {
+    return true;
+  }
+  if (after <= before + kMaxSlackBytes && (in_process || r.is("coordination.k8s.io", "leases")))
+    return true;
+  if (after < before && plan.decoded &&
+      api::object_meta(plan.decoded->root()).has_deletion_timestamp() &&
+      plan.document["spec"] == plan.decoded->root()["spec"]) {
+    return true;
+  }
+  return is_small_namespace(call.core, call.target.ns, after - std::min(before, after));
 }
 
 // While memory is low, only these may be stored: updates that leave an object about as large as it
@@ -200,10 +214,8 @@ bool may_grow_in_low_memory(const Call& call, std::size_t before, std::size_t af
 bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
   if (plan.dry_run || !call.context.user) return true;
   const std::size_t size = op.value.size();
-  if (plan.replaces) {
-    const std::size_t before = plan.replaces->value.size();
-    if (size <= before || may_grow_in_low_memory(call, before, size)) return true;
-  }
+  if (plan.replaces && may_update_in_low_memory(call, plan, plan.replaces->value.size(), size))
+    return true;
   const api::Resource& r = call.resource;
   const bool has_reserve = MemoryMonitor::available() > MemoryMonitor::limit() / 8;
   if (has_reserve && r.namespaced && is_small_namespace(call.core, call.target.ns, size))
@@ -348,6 +360,12 @@ store::Op put_op(const api::Resource& resource, const store::Item& item, const V
   return put_op(resource, item.key, doc, managed_fields_of(item), item.modified);
 }
 
+Result<void> check_memory(Call& call, const store::Op& op, const Plan& plan) {
+  if (!MemoryMonitor::is_low() || allowed_in_low_memory(call, op, plan)) return {};
+  call.core.expiry.report_low_memory();
+  return low_memory_error();
+}
+
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
   store::Op op;
   const bool same_spec = plan.replaces && plan.decoded &&
@@ -360,10 +378,7 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
         plan.was_too_large ? std::string_view() : managed_fields_after(plan);
     op = put_op(call.resource, std::move(key), plan.document, managed_fields, expect, spec);
   }));
-  if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) {
-    call.core.expiry.report_low_memory();
-    return low_memory_error();
-  }
+  SKIFF_CHECK(check_memory(call, op, plan));
   plan.op = std::move(op);
   return {};
 }

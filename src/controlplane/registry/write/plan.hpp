@@ -180,6 +180,8 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
                  std::string_view spec = {});
 // An internal update of `item` to `doc`, which assigns no field ownership.
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
+// Fails with too_many_requests if memory is too low to store `op`, the result of `plan`.
+Result<void> check_memory(Call& call, const store::Op& op, const Plan& plan);
 // Watchers see `item` as it is, with the revision of its removal.
 store::Op erase_op(const api::Resource& resource, const store::Item& item);
 

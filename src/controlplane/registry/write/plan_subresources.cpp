@@ -145,6 +145,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   Value* at = &doc;
   for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
   const bool same = at->is_int() && at->as_int() == replicas;
+  const bool reduces = at->is_int() && replicas < at->as_int();
   const bool same_owners =
       !plan.managed_fields ||
       api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*item));
@@ -163,7 +164,9 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
     SKIFF_CHECK(offload([&] { return api::decode(*call.resource.type, doc, nullptr); }));
     if (is_storage_version(call.resource)) SKIFF_CHECK(set_defaults(call.resource, doc));
   }
-  plan.op = put_op(call.resource, item->key, doc, managed_fields_after(plan), item->modified);
+  store::Op op = put_op(call.resource, item->key, doc, managed_fields_after(plan), item->modified);
+  if (!reduces) SKIFF_CHECK(check_memory(call, op, plan));
+  plan.op = std::move(op);
   plan.render = to_scale;
   return {};
 }
