@@ -184,6 +184,18 @@ bool is_small_namespace(const Core& core, const std::string& ns, std::size_t add
 
 constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
 
+bool only_removes_finalizers(const Plan& plan) {
+  if (!plan.decoded) return false;
+  const auto old = api::object_meta(plan.decoded->root());
+  if (!old.has_deletion_timestamp() ||
+      api::object_meta(plan.document).finalizers().size() >= old.finalizers().size()) {
+    return false;
+  }
+  Value restored = plan.document;
+  restored.member("metadata").member("finalizers") = old.finalizers().json();
+  return restored == plan.decoded->root();
+}
+
 // Whether an update of `before` bytes to `after` may be stored while memory is low.
 bool may_update_in_low_memory(const Call& call, const Plan& plan, std::size_t before,
                               std::size_t after) {
@@ -198,14 +210,11 @@ bool may_update_in_low_memory(const Call& call, const Plan& plan, std::size_t be
       (r.is("", "pods") || (in_process && r.is("batch", "jobs")))) {
     return true;
   }
+  if (call.target.subresource == "binding" || is_binding(*call.target.resource)) return true;
   if (after <= before + kMaxSlackBytes && (in_process || r.is("coordination.k8s.io", "leases")))
     return true;
-  if (after < before && plan.decoded &&
-      api::object_meta(plan.decoded->root()).has_deletion_timestamp() &&
-      plan.document["spec"] == plan.decoded->root()["spec"]) {
-    return true;
-  }
-  return is_small_namespace(call.core, call.target.ns, after - std::min(before, after));
+  return only_removes_finalizers(plan) ||
+         is_small_namespace(call.core, call.target.ns, after - std::min(before, after));
 }
 
 // While memory is low, only these may be stored: updates that leave an object about as large as it

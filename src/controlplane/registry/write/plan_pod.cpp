@@ -176,7 +176,9 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   if (api::feature_enabled("ClearingNominatedNodeNameAfterBinding"))
     pod.status().clear_nominated_node_name();
   set_true_condition(pod, "PodScheduled", "", "", call.core.now());
-  plan.op = put_op(pods_resource(), *item, doc);
+  store::Op op = put_op(pods_resource(), *item, doc);
+  SKIFF_CHECK(check_memory(call, op, plan));
+  plan.op = std::move(op);
   plan.created = true;
   plan.render = success_status;
   return {};
