@@ -40,6 +40,8 @@ std::size_t size_of_listeners(ListenerOwner owner) {
 }
 
 constexpr const char* kTooManyListeners = "The namespace has too many listeners";
+constexpr const char* kTooManyListenerSets =
+    "The namespace has too many ListenerSets; newer ones may have no status";
 constexpr const char* kTooManyRoutes =
     "The namespace has too many routes; newer ones may have no status";
 constexpr const char* kTooManyCombinations =
@@ -196,7 +198,11 @@ class Planner {
       rejected[set.key()] = rejected_listener_set("ParentNotAccepted", "The Gateway is gone");
       return;
     }
-    if (!result_budget_.take(set.ns(), kRouteBytes)) return;
+    if (!result_budget_.take(set.ns(), kRouteBytes)) {
+      if (sets_without_results_.insert(set.ns()).second)
+        rejected[set.key()] = rejected_listener_set("ListenersNotValid", kTooManyListenerSets);
+      return;
+    }
     PlannedGateway& gateway = *parent->second;
     Listeners& listeners = listener_set_listeners_[set.key()];
     if (!gateway.listener_set_namespaces.allows(set.ns(), inputs_)) {
@@ -422,7 +428,7 @@ class Planner {
       }
     }
     if (attached.parents.empty()) return;
-    if (!attached.fits && !without_results_.insert(route.ns()).second) return;
+    if (!attached.fits && !routes_without_results_.insert(route.ns()).second) return;
     plan_.results.routes[route_name(route)] = std::move(attached.parents);
   }
 
@@ -520,8 +526,8 @@ class Planner {
   // Separate, so that a new listener displaces no route, and a route keeps its hosts when its
   // matches do not fit.
   NamespaceBudget listener_budget_, host_budget_, result_budget_, budget_;
-  std::set<std::string>
-      without_results_;  // namespaces; only the first route that does not fit has one
+  // Namespaces. Of the routes and ListenerSets that do not fit, only the first has a result.
+  std::set<std::string> routes_without_results_, sets_without_results_;
   PatternBudget pattern_budget_;
   using HostsByNamespace = std::map<std::string, std::set<std::string>, std::less<>>;
   std::map<const Value*, HostsByNamespace> claimed_;  // by object, then by the Gateway's namespace

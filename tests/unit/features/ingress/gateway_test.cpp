@@ -271,7 +271,10 @@ TEST_CASE("the results for ListenerSets and BackendTLSPolicies are bounded") {
         "ListenerSet", "b", name, "parentRef: {name: g, namespace: a}"));
   }
   c.sync();
-  CHECK(c.results.listener_sets.size() == 256);
+  CHECK(c.results.listener_sets.size() == 256 + 1);
+  CHECK(c.results.listener_sets.at({"b", "n256"})
+            .conditions.at(0)
+            .message.starts_with("The namespace has too many ListenerSets"));
   CHECK(c.results.backend_policies.size() == 256);
   CHECK(c.node.tls.at(c.node.routes.at(0).backends.at(0).tls).server_name == "n0");
 }
