@@ -302,7 +302,9 @@ def test_the_guide_to_docker(monkeypatch):
     user, binary = ShellUser(), pathlib.Path(SKIFF).read_bytes()
     monkeypatch.setenv("SKIFF_GZIP_LEVEL", "0")
     architecture = make.ARCHITECTURES[int.from_bytes(binary[18:20], "little")]
-    (user.home / "skiff-0.1.0-linux-amd64.oci.tar").write_bytes(make.container_image("0.1.0", architecture, binary, 0))
+    version = make.project_version()
+    image = make.container_image(version, architecture, binary, 0)
+    (user.home / f"skiff-{version}-linux-amd64.oci.tar").write_bytes(image)
     (user.home / "bin/docker").write_text(
         f"""#!/bin/sh
         PATH='{os.environ["PATH"]}' exec podman --root ~/root --runroot ~/runroot --tmpdir ~/tmp \\

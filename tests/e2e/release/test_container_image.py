@@ -18,12 +18,13 @@ import vm
 from api import Api
 from common import ROOT, SKIFF, run, sh, text_of, wait_for
 from local_clusters import fetch, request
+from make import project_version
 from manifests import BUSYBOX, busybox_pod, deployment, manifest, service
 from pods import host_path, mounted, pod_with, start_pods, wait_exec, wait_output
 from private_host import complete_cgroup_mounts, enter_cgroup_namespace
 
 pytestmark = [pytest.mark.full, pytest.mark.release_build]
-IMAGE = "localhost/skiff:0.1.0"
+IMAGE = f"localhost/skiff:{project_version()}"
 RUN = "run --ulimit nofile=4096 --ulimit nproc=4096"  # the engines' defaults may exceed the limits of the test
 SERVICES, REGISTRY, DASHBOARD, INGRESS = 9880, 5005, 9800, 8080
 CANARY = "canary-7f3a91c4"

@@ -29,17 +29,17 @@ def controller(pytestconfig):
 
 @pytest.fixture(scope="module")
 def machines(controller):
-    """They run the release 0.1.0 between tests, and have the images of 0.1.0 and 0.1.1."""
+    """They run the release 0.2.0 between tests, and have the images of 0.2.0 and 0.2.1."""
     os.environ["SKIFF_GZIP_LEVEL"] = "1"
     archives, binary = sandbox.directory(), pathlib.Path(SKIFF).read_bytes()
-    for version in "0.1.0", "0.1.1":
+    for version in "0.2.0", "0.2.1":
         (archives / version).write_bytes(container_image(version, "amd64", binary + version.encode(), 0))
     images.docker_archive(archives / "box", BUSYBOX, ["sh"])
     machines, flags = {}, "-- --cluster-init" if controller else ""
     for name in ("one", "two", "three", "agent") if controller else ("one", "agent"):
         machine = machines[name] = SystemdMachine(name)
         role = "--agent" if name == "agent" else ""
-        machine.shell(f"printf 0.1.0 >> bin/skiff; skiff install {role} {flags}")
+        machine.shell(f"printf 0.2.0 >> bin/skiff; skiff install {role} {flags}")
         machine.shell(f"for archive in {archives}/*; do skiff image import $archive; done")
         flags = "-- " + machines["one"].join_flags()
     return machines
@@ -126,7 +126,7 @@ def carry_out(machines, api, controller):
 
     def with_controller(plan, version, fails=False):
         if plans.wait("plan", plan)["spec"]["version"] != version:
-            first.shell(from_guide("patch plan").replace(SERVERS, plan).replace("0.1.1", version))
+            first.shell(from_guide("patch plan").replace(SERVERS, plan).replace("0.2.1", version))
         selector = f"upgrade.cattle.io/plan={plan},upgrade.cattle.io/version={version}"
         plans.wait_list(
             "job", lambda jobs: any(j["status"].get("conditions") for j in jobs), seconds=600, labelSelector=selector
@@ -149,9 +149,9 @@ def check_a_failed_upgrade_is_rolled_back(machines, carry_out):
     for server in nodes_of(machines, SERVERS).values():
         server.fail_with_new_binary()
     before = service_processes(machines)
-    assert "rolled back to the previous version" in carry_out(SERVERS, "0.1.1", fails=True)
+    assert "rolled back to the previous version" in carry_out(SERVERS, "0.2.1", fails=True)
     assert len(service_processes(machines).items() - before.items()) == 1, "it did not stop at the first server"
-    assert set(releases(machines).values()) == {"0.1.0"}
+    assert set(releases(machines).values()) == {"0.2.0"}
     for server in nodes_of(machines, SERVERS).values():
         server.override_service()
 
@@ -161,14 +161,14 @@ def test_the_fleet_is_upgraded_and_goes_back_while_its_pods_run(machines, api, c
     if controller:
         install_controller(machines, controller)
     for plan in SERVERS, AGENTS:
-        carry_out(plan, "0.1.0")
+        carry_out(plan, "0.2.0")
     assert service_processes(machines) == processes, "the installed release has restarted a service"
 
     check_a_failed_upgrade_is_rolled_back(machines, carry_out)
     if controller:
         machines["one"].shell(from_guide("annotate"))
 
-    for plan, version in (SERVERS, "0.1.1"), (AGENTS, "0.1.1"), (AGENTS, "0.1.0"), (SERVERS, "0.1.0"):
+    for plan, version in (SERVERS, "0.2.1"), (AGENTS, "0.2.1"), (AGENTS, "0.2.0"), (SERVERS, "0.2.0"):
         expected = releases(machines) | dict.fromkeys(nodes_of(machines, plan), version)
         carry_out(plan, version)
         assert releases(machines) == expected
@@ -178,12 +178,12 @@ def test_the_fleet_is_upgraded_and_goes_back_while_its_pods_run(machines, api, c
 
 
 def test_a_pod_without_the_processes_of_the_host_is_refused(api):
-    assert "hostPID" in run_pod(api, "agent", "0.1.1", "Failed", hostPID=False)
+    assert "hostPID" in run_pod(api, "agent", "0.2.1", "Failed", hostPID=False)
 
 
 @pytest.fixture
 def upgraded_agent(machines, api):
-    run_pod(api, "agent", "0.1.1", "Succeeded")
+    run_pod(api, "agent", "0.2.1", "Succeeded")
     return machines["agent"]
 
 
@@ -192,29 +192,29 @@ def test_the_binary_from_before_can_be_installed_by_hand_after_a_failed_attempt(
     agent.fail_with_new_binary()
     agent.shell(f"{INSTALLED}.previous install 2>&1 | grep 'rolled back'")
     agent.override_service()
-    assert agent.shell(f"tail -c 5 {INSTALLED}.previous") == "0.1.0"
+    assert agent.shell(f"tail -c 5 {INSTALLED}.previous") == "0.2.0"
     agent.shell(f"{INSTALLED}.previous install")
-    assert releases(machines)["agent"] == "0.1.0"
+    assert releases(machines)["agent"] == "0.2.0"
 
 
 def test_the_upgrade_outlives_its_pod_and_excludes_others(machines, api, upgraded_agent):
     agent = upgraded_agent
     # The kubelet runs until it has removed the pod.
     agent.override_service('ExecStop=sh -c "until test -e /run/proceed; do sleep 0.1; done"')
-    create_pod(api, "agent", "0.1.0", terminationGracePeriodSeconds=1)
+    create_pod(api, "agent", "0.2.0", terminationGracePeriodSeconds=1)
     wait_for("the stop", lambda: "deactivating" in agent.shell("systemctl is-active skiff || true"))
     api.delete("pod", "upgrade")
-    assert "in progress" in run_pod(api, "agent", "0.1.1", "Failed")  # still installed, but about to be replaced
+    assert "in progress" in run_pod(api, "agent", "0.2.1", "Failed")  # still installed, but about to be replaced
     for command in "skiff install", f"{INSTALLED}.previous install", "skiff uninstall --yes":
         agent.shell(f"{command} 2>&1 | grep 'in progress'")
     agent.shell("touch /run/proceed")
     wait_for("the end", lambda: not agent.shell("systemctl list-units --no-legend 'skiff-upgrade-*'"), 120)
-    assert releases(machines)["agent"] == "0.1.0"
+    assert releases(machines)["agent"] == "0.2.0"
     assert agent.shell(f"echo {INSTALLED}.*") == f"{INSTALLED}.hook {INSTALLED}.previous\n", "temporary files are left"
     agent.override_service()
 
 
 def test_another_kind_of_installation_is_refused(machines, api):
     machines["agent"].shell(f"mv {UNIT} unit")
-    assert "in the way that it was installed" in run_pod(api, "agent", "0.1.1", "Failed")
+    assert "in the way that it was installed" in run_pod(api, "agent", "0.2.1", "Failed")
     machines["agent"].shell(f"mv unit {UNIT}")
