@@ -6,6 +6,7 @@
 #include "skiff/lib/base/lru_map.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/shares.hpp"
+#include "skiff/lib/base/shorten.hpp"
 #include "wait.hpp"
 
 namespace skiff::client {
@@ -16,6 +17,7 @@ using api::corev1::ObjectReference;
 
 constexpr std::size_t kMaxPending = 1000;
 constexpr std::size_t kMaxBatch = 256;
+constexpr std::size_t kMaxMessageBytes = 11U << 10U;  // a probe's output has up to 10 KiB
 constexpr Duration kBatchDelay = 20ms;  // events come in bursts: wait for the rest of the burst
 constexpr Duration kSimilarWindow = 10min;
 constexpr std::size_t kMaxSimilar = 10;  // distinct messages before they are combined
@@ -37,7 +39,7 @@ struct Record {
 using RecordPtr = std::shared_ptr<Record>;
 
 struct AggregateRecord {
-  std::set<std::string> messages;
+  std::set<std::size_t> messages;  // their hashes
   TimePoint last{};
 };
 
@@ -91,7 +93,7 @@ struct EventRecorder::State {
   TimePoint last_sweep{};
 
   bool throttle(const std::string& object_key);
-  bool combine(const std::string& similar_key, const std::string& message);
+  bool combine(const std::string& similar_key, std::size_t message_hash);
   void sweep();
   void enqueue(const RecordPtr& record);
   api::Document<Event> make(api::Document<ObjectReference> involved, std::string_view type,
@@ -115,14 +117,14 @@ bool EventRecorder::State::throttle(const std::string& object_key) {
   return false;
 }
 
-// Records `message`. Returns true if there are so many similar events that it must be aggregated.
-bool EventRecorder::State::combine(const std::string& similar_key, const std::string& message) {
+// Records a message. Returns true if there are so many similar events that it must be aggregated.
+bool EventRecorder::State::combine(const std::string& similar_key, std::size_t message_hash) {
   const TimePoint now = env.clock->now();
   AggregateRecord& group = similar[similar_key];
   if (now - group.last > kSimilarWindow) group.messages.clear();
   group.last = now;
-  if (group.messages.size() < kMaxSimilar) group.messages.insert(message);
-  return group.messages.size() >= kMaxSimilar && !group.messages.contains(message);
+  if (group.messages.size() < kMaxSimilar) group.messages.insert(message_hash);
+  return group.messages.size() >= kMaxSimilar && !group.messages.contains(message_hash);
 }
 
 // Removes expired entries, at most once a minute.
@@ -182,10 +184,13 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
   if (throttle(object_key + "\n" + std::string(type))) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
-  if (combine(key, message)) {
+  // Assigning a short string would keep the capacity of the long one.
+  shorten(message, kMaxMessageBytes).swap(message);
+  const std::size_t hash = std::hash<std::string>()(message);
+  if (combine(key, hash)) {
     message.insert(0, kCombined);
   } else {
-    key += "\n" + message;
+    key += "\n" + fmt::to_string(hash);
   }
   const TimePoint now = env.clock->now();
   RecordPtr record;

@@ -1,6 +1,7 @@
 #include "devices/device_health.hpp"
 
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/shorten.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
 #include "skiff/lib/grpc/message.hpp"
 
@@ -22,12 +23,6 @@ struct HealthReport {
 constexpr Duration kRetryDelay = 5s;      // after a stream has ended
 constexpr Duration kHealthTimeout = 30s;  // default lifetime of a health report
 constexpr std::size_t kMaxMessageBytes = 1024;
-std::string shorten(std::string message) {
-  if (message.size() <= kMaxMessageBytes) return message;
-  std::size_t end = kMaxMessageBytes - 3;
-  while (end > 0 && (static_cast<unsigned char>(message[end]) & 0xC0) == 0x80) --end;
-  return message.substr(0, end) + "...";
-}
 
 }  // namespace
 
@@ -67,7 +62,7 @@ void DeviceHealth::record_report(const std::string& driver, const std::string& r
     Health health;
     if (one.status == HealthReport::healthy) health.status = "Healthy";
     if (one.status == HealthReport::unhealthy) health.status = "Unhealthy";
-    health.message = shorten(one.message);
+    health.message = shorten(one.message, kMaxMessageBytes);
     const std::int64_t seconds = one.timeout_seconds;
     constexpr std::int64_t kYear = 365 * 24 * 3600;
     health.until = env_.clock->now() +

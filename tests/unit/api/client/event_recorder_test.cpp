@@ -51,6 +51,18 @@ TEST_CASE("an Event has upstream's fields") {
   CHECK(e["firstTimestamp"] == e["lastTimestamp"]);
 }
 
+TEST_CASE("a long message is cut between two characters") {
+  Fixture f;
+  std::string message = "x";
+  for (int i = 0; i < 100'000; ++i) message += "€";
+  f.recorder.event(pod("x"), "Warning", "Failed", message);
+  f.loop.run(1s);
+  const std::string stored = (*f.api.all(kEvents).at(0))["message"].as_string();
+  CHECK(stored.ends_with("€..."));
+  CHECK(stored.size() > 10 * 1024);
+  CHECK(stored.size() <= 11 * 1024);
+}
+
 TEST_CASE("a repeated Event increments its count") {
   Fixture f;
   for (int i = 0; i < 3; ++i) {
