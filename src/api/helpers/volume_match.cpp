@@ -2,6 +2,7 @@
 #include "skiff/api/volume_match.hpp"
 
 #include <algorithm>
+#include <set>
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/selector.hpp"
@@ -14,8 +15,10 @@ constexpr const char* kBetaStorageClassAnnotation = "volume.beta.kubernetes.io/s
 
 bool has_access_modes(corev1::PersistentVolumeSpec volume,
                       corev1::PersistentVolumeClaimSpec claim) {
+  std::set<std::string_view> seen;  // validation allows any number of repetitions
   return std::ranges::all_of(claim.access_modes(), [&](auto mode) {
-    return volume.access_modes().contains(corev1::PersistentVolumeAccessMode::Constant{mode.str()});
+    return !seen.insert(mode.str()).second ||
+           volume.access_modes().contains(corev1::PersistentVolumeAccessMode::Constant{mode.str()});
   });
 }
 

@@ -2,6 +2,7 @@
 
 #include "pod_index.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -13,6 +14,14 @@ using AnyInformer = client::TypedInformer<metav1::PartialObjectMetadata>;
 using AnyObject = Ptr<metav1::PartialObjectMetadata>;
 
 std::string orphan_key(const std::string& ns) { return "orphans in " + ns; }
+std::string large_selector_key(const std::string& ns) { return "large selectors in " + ns; }
+
+bool is_large(const api::LabelSelector& selector) {
+  Budget terms(64);
+  return !std::ranges::all_of(selector.requirements(), [&](const auto& requirement) {
+    return terms.spend(1 + requirement.values.size());
+  });
+}
 
 }  // namespace
 
@@ -50,8 +59,9 @@ BaseControllerRefManager::BaseControllerRefManager(LoopController& loop, Informe
   index_by_controller(children);
   owners.add_index(kBySelector, [selector_of](const api::Object& object) {
     const auto selector = selector_of(api::ObjectView(object.root()));
-    return selector && !selector->empty() ? selector_keys(object.ns(), *selector)
-                                          : std::vector<std::string>();
+    if (!selector || selector->empty()) return std::vector<std::string>();
+    return is_large(*selector) ? std::vector{large_selector_key(object.ns())}
+                               : selector_keys(object.ns(), *selector);
   });
   loop.on_change(AnyInformer(children), [this](const AnyObject&, const AnyObject& child) {
     if (child && !api::controller_of(*child).is_set() && !child->deleting())
@@ -75,14 +85,22 @@ void BaseControllerRefManager::enqueue_batched(api::ObjectView owner) {
   loop_.enqueue(owner.key(), batch_delay(owner));
 }
 
+// This runs for each event and cannot yield, so it parses only a few small selectors. The other
+// owners compare theirs when they are reconciled, with all new orphans at once.
 void BaseControllerRefManager::enqueue_adopters(api::ObjectView orphan) {
+  Budget selectors(256);
   for (const std::string& key : selector_lookup_keys(orphan)) {
     for (const ObjectPtr& object : owners_->by_index(kBySelector, key)) {
       const api::ObjectView owner(object->root());
-      const auto selector = selector_of_(owner);
-      if (selector && selector->matches(orphan.labels().json())) enqueue_batched(owner);
+      if (selectors.spend(1)) {
+        const auto selector = selector_of_(owner);
+        if (!selector || !selector->matches(orphan.labels().json())) continue;
+      }
+      enqueue_batched(owner);
     }
   }
+  for (const ObjectPtr& object : owners_->by_index(kBySelector, large_selector_key(orphan.ns())))
+    enqueue_batched(api::ObjectView(object->root()));
 }
 
 std::vector<ObjectPtr> BaseControllerRefManager::children_of(api::ObjectView owner) const {
@@ -132,8 +150,11 @@ Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::adopt_or_release(
   // Copies only one batch of objects at a time, because there can be tens of thousands.
   for (auto at = objects.begin(); at != objects.end();) {
     std::vector<Write> writes;
-    for (; at != objects.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
+    Budget memory(kMaxBatchBytes);
+    for (; at != objects.end() && std::ssize(writes) < kWritesPerBatch && !memory.exceeded();
+         ++at) {
       writes.push_back(ownership_change(api::ObjectView(owner->root()), **at));
+      memory.spend(writes.back().object.footprint());
     }
     const auto results = co_await loop_.context().client->batch(std::move(writes));
     for (const auto& result : results) {

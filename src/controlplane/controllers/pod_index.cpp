@@ -9,10 +9,13 @@ std::string label_key(std::string_view ns, std::string_view name, std::string_vi
   return fmt::format("{} {}={}", ns, name, value);
 }
 
-// The keys of which a matching pod has one. Empty if the operator does not name them.
+// The keys of which a matching pod has one. Empty if the operator does not name them, or if there
+// are many, since each repeats the label's name.
 std::vector<std::string> required_keys(const std::string& ns, const Requirement& requirement) {
+  constexpr std::size_t kMaxKeys = 64;
   std::vector<std::string> keys;
-  if (requirement.op != api::LabelSelector::Operator::in) return keys;
+  if (requirement.op != api::LabelSelector::Operator::in || requirement.values.size() > kMaxKeys)
+    return keys;
   for (const std::string& value : requirement.values) {
     keys.push_back(label_key(ns, requirement.key, value));
   }

@@ -32,8 +32,6 @@ Task<Result<void>> write_all(client::Client* client, std::vector<Write> writes) 
 }
 
 Task<SlowStart::Next> SlowStart::create(std::size_t count, Build build, Report report) {
-  // Every worker of every controller may have a batch under way.
-  constexpr std::size_t kMaxBatchBytes = 1U << 20U;
   Next next = Next::proceed;
   for (std::size_t at = 0; at < count && next == Next::proceed;) {
     std::vector<Write> writes;

@@ -9,6 +9,8 @@
 namespace skiff::controllers {
 
 inline constexpr std::ptrdiff_t kWritesPerBatch = 50;
+// A batch ends once its objects exceed this. Every worker of every controller may have one.
+inline constexpr std::size_t kMaxBatchBytes = 1U << 20U;
 
 // In these functions, `collection` has no namespace.
 template <class T>

@@ -116,14 +116,24 @@ Rollout::Rollout(appsv1::Deployment source, std::vector<ReplicaSetPtr> replica_s
   std::ranges::sort(replica_sets, {}, [](const ReplicaSetPtr& set) {
     return std::pair(created_at(*set), std::string_view(set->name()));
   });
+  // A comparison costs as much as the larger template. Equivalent ones differ only in empty fields
+  // and in the spelling of quantities, so a much smaller one needs none.
+  constexpr std::size_t kSmallBytes = 8U << 10U, kMaxRatio = 4;
+  const std::size_t bytes = source.spec().template_().json().footprint();
+  const auto is_comparable = [&](corev1::PodTemplateSpec existing) {
+    return bytes <= kSmallBytes || bytes <= kMaxRatio * existing.json().footprint();
+  };
   for (ReplicaSetPtr& rs : replica_sets) {
-    const bool same = same_template(rs->spec().template_(), deployment->spec().template_());
-    if (same && !new_set) new_set = sets.size();
+    const corev1::PodTemplateSpec existing = rs->spec().template_();
+    if (!new_set && is_comparable(existing) &&
+        same_template(existing, deployment->spec().template_()))
+      new_set = sets.size();
     sets.emplace_back(std::move(rs));
   }
   // Writing 1Gi as 1073741824 starts no rollout. This comparison needs a copy, so it comes second.
   for (std::size_t i = 0; i < sets.size() && !new_set; ++i) {
     const corev1::PodTemplateSpec existing = sets[i].object->spec().template_();
+    if (!is_comparable(existing)) continue;
     Value aligned = source.spec().template_().json();
     api::align_equivalent(*api::find_type("io.k8s.api.core.v1.PodTemplateSpec"), aligned,
                           existing.json(), api::Equivalence::semantic);

@@ -81,6 +81,7 @@ class StatefulPlanner {
   std::int64_t new_pods_ = 0;  // in plan_.new_replicas
   std::int64_t new_claims_ = 0;
   std::set<std::int64_t> corrected_;  // the ordinals in plan_.changed_claims
+  Budget corrected_bytes_{4U << 20U};
   std::set<std::int64_t> removed_;
   StatefulPlan plan_;
 };
@@ -104,6 +105,7 @@ StatefulPlanner::Next StatefulPlanner::update_claims() {
 
 // Stops if the plan is full, because no pod may be deleted while a PVC has the wrong owner.
 StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
+  if (corrected_bytes_.exceeded()) return Next::stop;
   if (corrected_.contains(ordinal)) return Next::proceed;
   if (std::ssize(corrected_) == kStatefulSetBurst) return Next::stop;
   const PodPtr pod = pods_.present().contains(ordinal) ? pods_.pod(ordinal) : PodPtr();
@@ -115,11 +117,12 @@ StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
                                         "retention policy is ignored for it",
                                         claim->name())});
   }
-  for (ClaimDocument& claim : rules_.corrected_claims(*pod, ordinal, scaled_down)) {
+  for (ClaimDocument& claim :
+       rules_.corrected_claims(*pod, ordinal, scaled_down, corrected_bytes_)) {
     corrected_.insert(ordinal);
     plan_.changed_claims.push_back(std::move(claim));
   }
-  return Next::proceed;
+  return corrected_bytes_.exceeded() ? Next::stop : Next::proceed;
 }
 
 // An ordered set waits for its first replica that is missing or unavailable.

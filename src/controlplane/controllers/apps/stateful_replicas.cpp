@@ -56,7 +56,9 @@ std::string ReplicaRules::claim_name(corev1::PersistentVolumeClaim claim_templat
 
 std::vector<ClaimPtr> ReplicaRules::claims(std::int64_t ordinal) const {
   std::vector<ClaimPtr> found;
+  std::set<std::string_view> names;  // validation allows a template to repeat one
   for (const auto claim_template : templates_) {
+    if (!names.insert(claim_template.name()).second) continue;
     if (ClaimPtr claim = find_claim_(claim_name(claim_template, ordinal))) {
       found.push_back(std::move(claim));
     }
@@ -153,12 +155,21 @@ Document<corev1::Pod> ReplicaRules::relabeled(corev1::Pod pod, std::int64_t ordi
 }
 
 std::vector<ClaimDocument> ReplicaRules::corrected_claims(corev1::Pod pod, std::int64_t ordinal,
-                                                          bool scaled_down) const {
+                                                          bool scaled_down, Budget& bytes) const {
   std::vector<ClaimDocument> changed;
   for (const ClaimPtr& claim : claims(ordinal)) {
-    if (auto next = corrected(*claim, pod, scaled_down)) changed.push_back(std::move(*next));
+    std::optional<ClaimDocument> next = corrected(*claim, pod, scaled_down);
+    if (!next) continue;
+    changed.push_back(std::move(*next));
+    if (!bytes.spend(changed.back().json().footprint())) break;
   }
   return changed;
+}
+
+bool ReplicaRules::has_misowned_claim(corev1::Pod pod, std::int64_t ordinal,
+                                      bool scaled_down) const {
+  Budget only_first(0);
+  return !corrected_claims(pod, ordinal, scaled_down, only_first).empty();
 }
 
 // Returns nullopt if the owners are correct. A PVC that has another controller loses ours.

@@ -5,6 +5,7 @@
 
 #include "objects.hpp"
 #include "skiff/api/editors/apps.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::controllers {
 
@@ -60,9 +61,10 @@ class ReplicaRules {
   static Document<corev1::Pod> relabeled(corev1::Pod pod, std::int64_t ordinal);
   // The pod's PVCs whose owners are wrong, corrected. The retention policy determines the owner:
   // the StatefulSet for whenDeleted=Delete, a scaled-down pod for whenScaled=Delete, otherwise
-  // none. `pod` is unset if the ordinal has none.
+  // none. `pod` is unset if the ordinal has none. Ends with the one that exceeds `bytes`.
   std::vector<ClaimDocument> corrected_claims(corev1::Pod pod, std::int64_t ordinal,
-                                              bool scaled_down) const;
+                                              bool scaled_down, Budget& bytes) const;
+  bool has_misowned_claim(corev1::Pod pod, std::int64_t ordinal, bool scaled_down) const;
 
  private:
   bool waits_for_deleted_claim(corev1::Pod pod, std::int64_t ordinal) const;

@@ -36,8 +36,8 @@ void StatefulTally::set(const std::string& name, const PodPtr& pod) {
   count(*ordinal, members_.emplace(*ordinal, std::move(member)).first->second, 1);
   const ReplicaRules rules(owner(), find_claim_);
   if (!rules.repair(*pod, *ordinal).empty()) to_repair_.insert(*ordinal);
-  if (!rules.corrected_claims(*pod, *ordinal, false).empty()) misowned_if_kept_.insert(*ordinal);
-  if (!rules.corrected_claims(*pod, *ordinal, true).empty()) misowned_if_removed_.insert(*ordinal);
+  if (rules.has_misowned_claim(*pod, *ordinal, false)) misowned_if_kept_.insert(*ordinal);
+  if (rules.has_misowned_claim(*pod, *ordinal, true)) misowned_if_removed_.insert(*ordinal);
 }
 
 void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64_t change) {

@@ -8,6 +8,7 @@
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/lib/base/shorten.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -295,7 +296,10 @@ class HpaController final : public LoopController {
   };
   void report(SyncState& state, std::string_view type, bool is_true, std::string_view reason,
               std::string_view message) const {
-    set_condition(state.status.edit(), {type, is_true ? "True" : "False", reason, message}, now());
+    // It may quote the target's selector, and name every other HPA of that target.
+    constexpr std::size_t kMaxMessageBytes = 2048;
+    const std::string text = shorten(message, kMaxMessageBytes);
+    set_condition(state.status.edit(), {type, is_true ? "True" : "False", reason, text}, now());
   }
   // Records a failure as an Event and in the ScalingActive condition.
   void report_inactive(SyncState& state, std::string_view reason,
@@ -385,6 +389,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
     Measurement measured =
         co_await measure(&metrics_, &mapper_, *state->autoscaler, metric, &state->target, now());
     current.add(std::move(measured.status));
+    co_await yield();  // measuring need not suspend
     if (!measured.recommendation) {
       const std::string reason = "FailedGet" + metric.type().str() + "Metric";
       const std::string& cause = measured.recommendation.error().message;

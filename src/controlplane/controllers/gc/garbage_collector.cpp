@@ -435,7 +435,10 @@ std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReferenc
 
 Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespaced) {
   Owners owners;
+  bool is_first = true;
   for (const auto reference : object->metadata().owner_references()) {
+    // A lookup in this process does not suspend, and its owner may be large.
+    if (!std::exchange(is_first, false)) co_await yield();
     const std::string uid = reference.uid();
     const std::optional<std::uint16_t> resource = resource_of(reference);
     const auto report_invalid_namespace = [&] {
@@ -466,7 +469,8 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
       continue;
     }
     graph_.mark_verified(uid, *resource, owner_location(object->ns(), reference));
-    (GraphNode::from(*resource, *owner).foreground ? owners.waiting : owners.solid).push_back(uid);
+    const bool waits = owner->deleting() && owner->has_finalizer(kForeground);
+    (waits ? owners.waiting : owners.solid).push_back(uid);
   }
   co_return owners;
 }

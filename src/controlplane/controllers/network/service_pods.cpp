@@ -55,10 +55,11 @@ void ServicePods::enqueue(const NamespacedName& service) const {
   // Cap the delay, because traffic may reach a dead pod until it ends.
   constexpr Duration kMax = 1s;
   std::optional<std::size_t> pods;
-  if (const auto object = services_.get(service)) {
-    for (const std::string& label : label_keys(service.ns, object->spec().selector())) {
-      pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
-    }
+  const auto object = services_.get(service);
+  constexpr std::size_t kMaxLabels = 64;  // estimating the pods must not cost more than it saves
+  if (object->spec().selector().size() > kMaxLabels) return loop_.enqueue(service, kMax);
+  for (const std::string& label : label_keys(service.ns, object->spec().selector())) {
+    pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
   }
   loop_.enqueue(service, std::min(kMax, batch_period(pods.value_or(0))));
 }
