@@ -7,6 +7,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/sharing.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -187,10 +188,12 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
                       preferred_affinity_terms);
   read_affinity_terms(spec.affinity().pod_anti_affinity(), *this, required_anti_affinity_terms,
                       preferred_anti_affinity_terms);
+  // More than a pod can have when it is created, so only labels that were added later exceed it.
+  Budget label_keys(4096);
   for (const auto c : spec.topology_spread_constraints()) {
     spread_constraints.push_back(SpreadConstraint::parse(c));
     for (const auto& name : c.match_label_keys()) {
-      if (const Value* value = labels.find(name))
+      if (const Value* value = labels.find(name); value && label_keys.spend(1))
         spread_constraints.back().selector.add(
             {name, LabelSelector::Operator::in, {value->as_string()}});
     }

@@ -200,7 +200,7 @@ void Scheduler::Impl::on_resource_claim(const Ptr<resourcev1::ResourceClaim>& ol
   const std::vector<Ptr<corev1::Pod>> users = pods_.by_index(kPodsByResourceClaim, claim);
   for (const auto& pod : users) {
     // PreEnqueue may have rejected the pod because this claim did not exist.
-    if (!old && !is_assigned(pod)) on_pod(pod, pod);
+    if (!old && !is_assigned(pod) && devices_.missing_claim_reason(*pod).empty()) on_pod(pod, pod);
   }
   const bool freed = old->status().has_allocation() && !now->status().has_allocation();
   queue_.move_to_active_or_backoff(cluster_event::devices, [&](const PodInfo& pod) {

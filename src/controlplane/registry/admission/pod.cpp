@@ -46,7 +46,11 @@ void mount_token(Call& call, Value& pod) {
   if (!needed) return;
   std::string name;
   for (const auto v : view.volumes()) {
-    if (name.empty() && v.name().starts_with(kTokenVolumePrefix)) name = v.name();
+    // Validation has yet to refuse a longer name, of which each container would get a copy.
+    constexpr std::size_t kMaxNameLength = 63;
+    if (name.empty() && v.name().starts_with(kTokenVolumePrefix) &&
+        v.name().size() <= kMaxNameLength)
+      name = v.name();
   }
   if (name.empty()) {
     name = std::string(kTokenVolumePrefix) + call.core.env.random->name_suffix(5);

@@ -3,6 +3,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::pods {
@@ -37,12 +38,14 @@ void convert_apparmor_annotations(Call& call, api::Editor<Pod> pod) {
   const auto spec = pod.spec();
   const auto annotations = pod.view().annotations();
   const auto of_pod = spec.view().security_context().app_armor_profile();
+  std::set<std::string> converted;  // validation has yet to refuse a repeated name
   for (const auto list : {spec.init_containers(), spec.containers()}) {
     for (const auto container : list.items()) {
       const std::string key =
           "container.apparmor.security.beta.kubernetes.io/" + container.view().name();
       if (!annotations.contains(key) || container.view().security_context().has_app_armor_profile())
         continue;
+      if (!converted.insert(key).second) continue;
       const auto profile = apparmor_profile(annotations[key]);
       if (profile && **profile == of_pod) continue;
       call.warn("metadata.annotations[" + key +
@@ -56,8 +59,9 @@ void convert_apparmor_annotations(Call& call, api::Editor<Pod> pod) {
 // or a topology spread constraint, to its selector (KEP-3633, KEP-3243).
 template <class Term>
 void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, std::string_view op,
-                      api::MapView<std::string> labels) {
+                      api::MapView<std::string> labels, Budget& bytes) {
   constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
+  constexpr std::size_t kExpressionBytes = 256;
   if (keys.empty() || !term.view().has_label_selector()) return;
   const auto expressions = term.label_selector().match_expressions();
   // A pod that is created again from an export already has them.
@@ -71,34 +75,41 @@ void merge_label_keys(api::Editor<Term> term, api::ListView<std::string> keys, s
   for (const auto& key : keys) {
     if (!labels.contains(key) || given.contains(key)) continue;
     if (expressions.view().size() > kMaxExpressions) return;
+    if (!bytes.spend(kExpressionBytes + key.size() + labels[key].size())) return;
     expressions.add().set_key(key).set_operator(op).values().add(labels[key]);
   }
 }
 
 // `Affinity` is PodAffinity or PodAntiAffinity.
 template <class Affinity>
-void merge_affinity_keys(api::Editor<Affinity> affinity, api::MapView<std::string> labels) {
+void merge_affinity_keys(api::Editor<Affinity> affinity, api::MapView<std::string> labels,
+                         Budget& bytes) {
   auto terms = affinity.required_during_scheduling_ignored_during_execution().items();
   for (const auto weighted :
        affinity.preferred_during_scheduling_ignored_during_execution().items()) {
     if (weighted.view().pod_affinity_term().is_set()) terms.push_back(weighted.pod_affinity_term());
   }
   for (const auto term : terms) {
-    merge_label_keys(term, term.view().match_label_keys(), "In", labels);
-    merge_label_keys(term, term.view().mismatch_label_keys(), "NotIn", labels);
+    merge_label_keys(term, term.view().match_label_keys(), "In", labels, bytes);
+    merge_label_keys(term, term.view().mismatch_label_keys(), "NotIn", labels, bytes);
   }
 }
 
-void merge_all_label_keys(api::Editor<Pod> pod) {
+Result<void> merge_all_label_keys(api::Editor<Pod> pod) {
+  Budget bytes(1U << 20U);
   const auto spec = pod.spec();
   const auto labels = pod.view().labels();
   const corev1::Affinity affinity = spec.view().affinity();
-  if (affinity.has_pod_affinity()) merge_affinity_keys(spec.affinity().pod_affinity(), labels);
+  if (affinity.has_pod_affinity())
+    merge_affinity_keys(spec.affinity().pod_affinity(), labels, bytes);
   if (affinity.has_pod_anti_affinity())
-    merge_affinity_keys(spec.affinity().pod_anti_affinity(), labels);
+    merge_affinity_keys(spec.affinity().pod_anti_affinity(), labels, bytes);
   for (const auto constraint : spec.topology_spread_constraints().items()) {
-    merge_label_keys(constraint, constraint.view().match_label_keys(), "In", labels);
+    merge_label_keys(constraint, constraint.view().match_label_keys(), "In", labels, bytes);
   }
+  if (!bytes.exceeded()) return {};
+  return Error{Code::too_large,
+               "the pod's matchLabelKeys and mismatchLabelKeys add too much to its selectors"};
 }
 
 // Returns whether it has added any.
@@ -173,7 +184,7 @@ bool mounts_token(corev1::Container container) {
 
 Result<void> on_create(Call& call, Value& doc) {
   const auto pod = api::edit<Pod>(doc);
-  merge_all_label_keys(pod);
+  SKIFF_CHECK(merge_all_label_keys(pod));
   complete_pod_resources(pod);
   if (!pod.view().annotations().empty() &&
       pod.view().spec().os().name() != corev1::OSName::kWindows) {

@@ -181,7 +181,8 @@ Result<void> allocate_cluster_ips(const ServiceWrite& service,
   }
   if (requested.contains(""))
     return service.reject("spec.clusterIPs", requested.json(), "must not have an empty entry");
-  if (is_headless(service.spec)) return {};
+  // Validation refuses more than two, but only after each would have been allocated.
+  if (is_headless(service.spec) || families.size() > 2) return {};
   std::vector<std::string> ips;
   for (std::size_t i = 0; i < families.size(); ++i) {
     std::string& ip = ips.emplace_back(requested[i]);

@@ -16,7 +16,6 @@ using api::Quantity;
 using api::Value;
 
 constexpr std::size_t kMaxDevices = 32;  // API limit per claim
-constexpr std::size_t kMaxClaims = 64;   // per pod; bounds the search depth
 
 // Computes the device capacity that a request consumes (KEP-5075, "Consumable Capacity"). Pure
 // functions.
@@ -135,11 +134,12 @@ struct DeviceSearch {
     }
   }
 
-  // Whether the device satisfies the request's selectors and capacity requirements.
-  bool matches(const Device& device, const DeviceRequest& request) {
-    constexpr std::size_t kPerCapacity = 8, kHashedBytes = 256;
-    charge_search(1 + kPerCapacity * device.spec.capacity().size());
-    for (const auto& [expression, origin] : request.selectors) {
+  // An error names `origin`, which is a `kind`.
+  bool satisfies(const Device& device, api::ListView<resourcev1::DeviceSelector> selectors,
+                 std::string_view kind, api::ObjectView origin) {
+    constexpr std::size_t kHashedBytes = 256;
+    for (std::size_t i = 0; i < selectors.size(); ++i) {
+      const std::string expression = selectors[i].cel().expression();
       charge_search(1 + expression.size() / kHashedBytes);
       if (cost > max_cost) {
         error = bad_request("device allocation aborted: the selectors are too expensive");
@@ -147,10 +147,23 @@ struct DeviceSearch {
       }
       const Result<bool>& result = device.satisfies(expression, cost);
       if (!result) {
-        error = bad_request(origin + ": " + result.error().message);
+        error = bad_request(fmt::format("{} {}: selector #{}: {}", kind, origin.key().to_string(),
+                                        i, result.error().message));
         return false;
       }
       if (!*result) return false;
+    }
+    return true;
+  }
+
+  // Whether the device satisfies the request's selectors and capacity requirements.
+  bool matches(const Device& device, const DeviceRequest& request) {
+    constexpr std::size_t kPerCapacity = 8;
+    charge_search(1 + kPerCapacity * device.spec.capacity().size());
+    if (!satisfies(device, request.device_class->spec().selectors(), "class",
+                   *request.device_class) ||
+        !satisfies(device, request.spec.selectors(), "claim", request.claim)) {
+      return false;
     }
     const auto wanted = consumption(device.spec, request.spec.capacity());
     return wanted && has_capacity(device.spec, {}, *wanted);
@@ -387,16 +400,7 @@ Result<ClaimRequests> read_requests(const Ptr<resourcev1::ResourceClaim>& claim,
       request.admin = spec.admin_access();
       request.count = static_cast<std::size_t>(
           std::clamp<std::int64_t>(spec.count(), 1, static_cast<std::int64_t>(kMaxDevices) + 1));
-      std::size_t index = 0;
-      for (const auto s : request.device_class->spec().selectors()) {
-        request.selectors.emplace_back(s.cel().expression(),
-                                       fmt::format("class {}: selector #{}", class_name, index++));
-      }
-      index = 0;
-      for (const auto s : spec.selectors()) {
-        request.selectors.emplace_back(s.cel().expression(),
-                                       fmt::format("{}: selector #{}", where, index++));
-      }
+      request.claim = *claim;
       alternatives.push_back(std::move(request));
       return {};
     };

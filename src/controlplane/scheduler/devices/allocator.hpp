@@ -19,6 +19,8 @@ inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes togethe
 // The same for evaluating selectors, in CEL cost units. Each node adds to the pod's allowance.
 inline constexpr std::size_t kSelectorCostOfPod = 1'000'000, kSelectorCostPerNode = 2'000;
 
+inline constexpr std::size_t kMaxClaims = 64;  // per pod; bounds the search depth
+
 // A device request, or one of its alternatives.
 struct DeviceRequest {
   std::string name;         // "gpu", or "gpu/large" for an alternative
@@ -29,8 +31,7 @@ struct DeviceRequest {
   bool all = false;    // every device that matches
   bool admin = false;  // also devices that others use
   std::size_t count = 1;
-  // The CEL expressions that a device must satisfy, each with its origin for error messages.
-  std::vector<std::pair<std::string, std::string>> selectors;
+  resourcev1::ResourceClaim claim = api::absent<resourcev1::ResourceClaim>();  // for error messages
 
   // Whether the `requests` of a constraint or configuration include this one. Empty includes all.
   bool is_among(api::ListView<std::string> requests) const {

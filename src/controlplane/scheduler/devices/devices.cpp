@@ -259,6 +259,7 @@ Result<Allocator> Devices::allocator_for(const PodInfo& pod, const PodDeviceClai
   }
   std::vector<ClaimRequests> requests;
   for (const ClaimPtr& claim : unallocated) {
+    if (requests.size() > kMaxClaims) break;  // the allocator refuses so many
     SKIFF_TRY(ClaimRequests one, read_requests(claim, [this](const std::string& name) {
                 return classes_.get("", name);
               }));

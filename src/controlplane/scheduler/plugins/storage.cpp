@@ -9,6 +9,7 @@
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/lib/base/budget.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -212,7 +213,8 @@ Result<std::vector<Ptr<PersistentVolume>>> Storage::find_volumes(const PodVolume
 std::vector<client::Write> Storage::reserve(const PodVolumeClaims& claims, const NodeInfo& node) {
   std::vector<client::Write> out;
   const auto volumes = find_volumes(claims, node);
-  for (std::size_t i = 0; volumes && i < volumes->size(); ++i) {
+  Budget bytes(1U << 20U);
+  for (std::size_t i = 0; volumes && i < volumes->size() && !bytes.exceeded(); ++i) {
     const UnboundClaim& unbound = claims.unbound_claims[i];
     if (unbound.reserved_volume || !unbound.selected_node.empty()) continue;
     if (const Ptr<PersistentVolume>& volume = (*volumes)[i]) {
@@ -224,6 +226,7 @@ std::vector<client::Write> Storage::reserve(const PodVolumeClaims& claims, const
       next.edit().metadata().annotations().set(api::kSelectedNode, node.name);
       out.push_back(reservation_write(std::move(next)));
     }
+    bytes.spend(out.back().object.footprint());
   }
   return out;
 }

@@ -53,6 +53,7 @@ class Storage {
                                                                   const NodeInfo& node) const;
   // Returns the updates of PVs and PVCs that reserve these volumes. Each counts as done until the
   // cache has a newer version of its object, or unreserve() is called with the object's UID.
+  // Ends after about 1 MiB. The updates wake the pod, and its next attempt reserves more.
   std::vector<client::Write> reserve(const PodVolumeClaims& claims, const NodeInfo& node);
   void unreserve(const std::string& uid) { assumed_.erase(uid); }
   bool is_read_write_once_pod(const std::string& ns, const std::string& claim) const;
