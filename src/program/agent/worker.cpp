@@ -40,8 +40,7 @@ namespace {
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
 runtime::ImageConfig demo_image() {
-  return runtime::ImageConfig{
-      .entrypoint = {"/skiff", "demo"}, .working_dir = "/", .exposed_ports = {"8080/tcp"}};
+  return runtime::ImageConfig{.entrypoint = {"/skiff", "demo"}, .working_dir = "/"};
 }
 
 http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {

@@ -73,9 +73,7 @@ struct ImageConfig {
   std::string working_dir;
   std::string user;  // "", "uid", "uid:gid", "name", "name:group"
   std::string stop_signal;
-  std::vector<std::string> exposed_ports;  // "8080/tcp"
   std::vector<std::string> volumes;
-  std::map<std::string, std::string> labels;
 };
 
 // Who may use an image without asking its registry (KEP-2535): every pod, or only those that have

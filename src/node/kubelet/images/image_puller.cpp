@@ -8,12 +8,23 @@
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/wellknown/pull_failure.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/shorten.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
 namespace {
+
+constexpr std::size_t kMaxPullErrorBytes = 2048;  // kept for each image of a pod
+constexpr std::size_t kMaxKeyringBytes = 1U << 20U;
+
+// An upper bound of the memory for the entries of a pull secret, without parsing it.
+std::size_t keyring_bytes(std::string_view json) {
+  constexpr std::size_t kEntryBytes = 256;
+  return json.size() + kEntryBytes * static_cast<std::size_t>(1 + std::ranges::count(json, ','));
+}
 
 constexpr Duration kNeverPullRetry = 10s;
 
@@ -152,7 +163,7 @@ Task<PullOutcome> ImagePuller::repair_damage(PodPtr pod, PullRequest request) {
     }
     PullFailure& failure = failures_[key];
     failure.until = env_.clock->now() + failure.delay.next();
-    failure.message = repaired.error().message;
+    failure.message = shorten(repaired.error().message, kMaxPullErrorBytes);
     events_.event(*pod, "Warning", "FailedToRepairImage", failure.message, request.field_path);
   }
   PullOutcome out;
@@ -270,7 +281,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
                                !access_to(request, *local).is_restricted();
   PullFailure& failure = failures_[key];
   failure.until = env_.clock->now() + failure.delay.next();
-  failure.message = image.error().message;
+  failure.message = shorten(image.error().message, kMaxPullErrorBytes);
   failure.message +=
       wellknown::pull_failure_note(cause_of_failed_pull(image.error(), has_usable_copy));
   failure.unreachable =
@@ -287,6 +298,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
 Task<Result<runtime::Keyring>> ImagePuller::pull_secrets(PodPtr pod) {
   std::vector<std::string> missing;
   runtime::Keyring keys;
+  Budget bytes(kMaxKeyringBytes);
   std::set<std::string_view> seen;
   const auto references = pod->spec().image_pull_secrets();
   for (const corev1::LocalObjectReference reference : references) {
@@ -299,13 +311,18 @@ Task<Result<runtime::Keyring>> ImagePuller::pull_secrets(PodPtr pod) {
     const auto data = corev1::Secret((*secret)->root()).data();
     const std::string type = corev1::Secret((*secret)->root()).type();
     const std::string owner = "Secret:" + (*secret)->uid();
-    if (type == "kubernetes.io/dockerconfigjson") {
-      SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockerconfigjson"]));
-      SKIFF_CO_CHECK(keys.add_docker_config_json(json, owner));
-    } else if (type == "kubernetes.io/dockercfg") {
-      SKIFF_CO_TRY(const std::string json, base64_decode(data[".dockercfg"]));
-      SKIFF_CO_CHECK(keys.add_docker_cfg(json, owner));
+    const bool is_legacy = type == "kubernetes.io/dockercfg";
+    if (!is_legacy && type != "kubernetes.io/dockerconfigjson") continue;
+    SKIFF_CO_TRY(const std::string json,
+                 base64_decode(data[is_legacy ? ".dockercfg" : ".dockerconfigjson"]));
+    if (!bytes.spend(keyring_bytes(json))) {
+      events_.event(*pod, "Warning", "FailedToRetrieveImagePullSecret",
+                    "The image pull secrets are too large; those from " + reference.name() +
+                        " on are not used.");
+      break;
     }
+    SKIFF_CO_CHECK(is_legacy ? keys.add_docker_cfg(json, owner)
+                             : keys.add_docker_config_json(json, owner));
   }
   if (!missing.empty()) {
     events_.event(*pod, "Warning", "FailedToRetrieveImagePullSecret",

@@ -7,6 +7,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/shorten.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "spec/container_config.hpp"
@@ -99,7 +100,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
         waiting_[name].reason != reason) {
       pod_.event("Warning", "Failed", "Error: " + reason, name);
     }
-    waiting_[name] = {problem->reason, problem->message};
+    set_waiting(name, problem->reason, problem->message);
     co_return problem->retry_at;
   }
   const auto before = containers_.newest(name);
@@ -197,10 +198,17 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
   co_return std::nullopt;
 }
 
+void ContainerStarter::set_waiting(const std::string& name, std::string reason,
+                                   std::string_view message) {
+  // It may quote a Secret or an image that all containers share.
+  constexpr std::size_t kMaxMessageBytes = 4096;
+  waiting_[name] = {std::move(reason), shorten(message, kMaxMessageBytes)};
+}
+
 Error ContainerStarter::report_failure(const std::string& name, const char* reason,
                                        const Error& error) {
   count_container_error(ctx_.env, *pod_, name, reason);
-  waiting_[name] = {reason, error.message};
+  set_waiting(name, reason, error.message);
   pod_.event("Warning", "Failed", "Error: " + error.message, name);
   return error;
 }
@@ -262,7 +270,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(
   auto mounts = ctx_.volumes.mounts(*pod, container, environment);
   // The volume refresh reports why a volume is not set up.
   if (!mounts && mounts.error().code == Code::unavailable) {
-    waiting_[name] = {"ContainerCreating", mounts.error().message};
+    set_waiting(name, "ContainerCreating", mounts.error().message);
     co_return mounts.error();
   }
   if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
@@ -402,9 +410,9 @@ Task<Result<void>> ContainerStarter::run_post_start(corev1::Container container,
                                ? fmt::format("Exec lifecycle hook ([{}])",
                                              join(api::to_vector(hook.exec().command()), " "))
                                : fmt::format("HTTP lifecycle hook ({})", hook.http_get().path());
-  waiting_[name] = {"PostStartHookError",
-                    fmt::format(R"({} for Container "{}" in Pod "{}" failed - error: {})", what,
-                                name, format_pod(*pod_), ended->error().message)};
+  set_waiting(name, "PostStartHookError",
+              fmt::format(R"({} for Container "{}" in Pod "{}" failed - error: {})", what, name,
+                          format_pod(*pod_), ended->error().message));
   co_return *ended;
 }
 

@@ -70,6 +70,7 @@ class ContainerStarter {
   Task<Result<void>> confirm_images(std::string id);
   Task<void> link_log(std::string name);
   Task<Result<void>> run_post_start(corev1::Container container, std::string id);
+  void set_waiting(const std::string& name, std::string reason, std::string_view message);
   // Reports the error in the status and as an Event, and returns it.
   Error report_failure(const std::string& name, const char* reason, const Error& error);
 

@@ -33,7 +33,8 @@ Result<std::vector<std::string>> probe_command(api::corev1::ExecAction action,
                                                api::corev1::Container container) {
   Environment literals;
   for (const auto variable : container.env()) literals.put(variable.name(), variable.value());
-  Budget bytes(kMaxExpandedBytes);
+  // Each running probe holds its command, outside the account for starting containers.
+  Budget bytes(64U << 10U);
   std::vector<std::string> command = api::to_vector(action.command());
   for (std::string& word : command) {
     SKIFF_TRY(word, expand(word, literals, bytes));

@@ -285,11 +285,13 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
         http::Response::text(400, missing_log_message(*found.pod, container, previous)));
     co_return;
   }
+  const std::string id = status->id, path = status->log_path;
+  status.reset();  // its configuration may be large, and a stream can last long
   http::Response head = http::Response::make(200, "text/plain", {});
   head.no_write_timeout = true;
   if (!co_await exchange.start(std::move(head))) co_return;
   const http::AbortIfCanceled guard(exchange);
-  auto running = [runtime = &runtime_, id = status->id] {
+  auto running = [runtime = &runtime_, id] {
     const auto current = runtime->container_status(id);
     return current && current->state != runtime::ContainerState::exited;
   };
@@ -297,8 +299,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
     const Result<void> sent = co_await out->write({std::move(text)});
     co_return sent.has_value();
   };
-  const Result<void> done =
-      co_await read_log(env_, status->log_path, *options, std::move(running), write);
+  const Result<void> done = co_await read_log(env_, path, *options, std::move(running), write);
   if (!done) {
     log::warn("kubelet", "failed to read container log", {{"pod", name}, {"error", done.error()}});
     exchange.abort();

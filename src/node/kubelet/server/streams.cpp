@@ -160,9 +160,9 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
     if (forwards) {
       done = co_await race_for(forward(std::move(request), exchange, &quota, uid),
                                quota.revoke_when_cancelled());
-    } else if (const auto container =
-                   found.worker ? found.worker->instance(path[3]) : std::nullopt) {
-      const std::string id = container->id;
+    } else if (auto container = found.worker ? found.worker->instance(path[3]) : std::nullopt) {
+      // The quota does not count a container's configuration, so a stream must not keep a copy.
+      const std::string id = std::exchange(container, std::nullopt)->id;
       done = co_await race_for(
           command(std::move(request), exchange, &quota, id, path.front() == "exec"),
           quota.revoke_when_cancelled());
@@ -192,8 +192,11 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   if (!options.in && !options.out && !options.err) {
     co_return bad_request("you must specify at least 1 of stdin, stdout, stderr");
   }
-  const auto status = runtime_.container_status(id);
-  if (!status || status->state != runtime::ContainerState::running) {
+  bool stdin_once = false;
+  if (const auto status = runtime_.container_status(id);
+      status && status->state == runtime::ContainerState::running) {
+    stdin_once = status->config.stdin_once;
+  } else {
     co_return Error{Code::internal, "the container is not running"};
   }
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
@@ -209,7 +212,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   SKIFF_CO_TRY(RemoteChannels channels, std::move(*accepted));
   using Mode = RemoteCommand::Mode;
   channels.terminal = options.tty;
-  const bool once = options.in && !options.tty && status->config.stdin_once;
+  const bool once = options.in && !options.tty && stdin_once;
   const Mode attach = once ? Mode::attach_once : Mode::attach;
   RemoteCommand session(env_, std::move(channels), exec ? Mode::exec : attach);
   auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id, options.in);

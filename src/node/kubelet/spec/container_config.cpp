@@ -85,6 +85,16 @@ runtime::SecurityContext security_context(corev1::Pod pod, corev1::Container con
   return s;
 }
 
+// The runtime keeps the pod's settings, such as its groups, once for each container.
+Result<void> check_security_context_size(corev1::PodSpec spec) {
+  constexpr std::size_t kSmallBytes = 4096, kMaxBytes = 4U << 20U;
+  const std::size_t bytes = spec.security_context().json().footprint();
+  const std::size_t copies =
+      spec.containers().size() + spec.init_containers().size() + spec.ephemeral_containers().size();
+  if (bytes <= kSmallBytes || copies <= kMaxBytes / bytes) return {};
+  return invalid(fmt::format("the pod's securityContext is too large for {} containers", copies));
+}
+
 // An image can have been pulled by several names. Prefers the one in the pod's spec.
 std::string repository_digest(const runtime::Image& image, const std::string& name,
                               const std::string& default_registry) {
@@ -157,6 +167,7 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
                                                   const Environment& environment,
                                                   const Options& options) {
   SKIFF_CHECK(check_node_policy(options.pod_security, pod, container.name()));
+  SKIFF_CHECK(check_security_context_size(pod.spec()));
   runtime::ContainerConfig c;
   c.name = container.name();
   c.image = container.image();

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "common/pod.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -76,6 +77,7 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
                                                           const Environment& environment) const {
   const api::ByName volumes(pod.spec().volumes());
   std::vector<runtime::Mount> out;
+  Budget expanded(64U << 10U);
   for (const corev1::VolumeMount m : container.volume_mounts()) {
     SKIFF_TRY(const ReadyVolume ready, find_ready(pod.uid(), m.name()));
     const corev1::Volume volume = volumes[m.name()];
@@ -85,6 +87,8 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(corev1::Pod pod,
     if (!mount.container_path.starts_with('/')) mount.container_path.insert(0, "/");
     mount.host_path = ready.path;
     SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
+    if (!m.sub_path_expr().empty() && !expanded.spend(mount.sub_path.size()))
+      return invalid("the container's subPathExpr values are too long in total");
     const bool from_api = is_from_api(volume_type(volume));
     mount.read_only = m.read_only() || ready.read_only;
     // A PVC can refer to any host directory; only those in the data directory are managed by skiff.

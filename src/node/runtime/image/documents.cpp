@@ -4,6 +4,8 @@
 
 #include "image/digest.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/shorten.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::runtime {
@@ -119,22 +121,39 @@ static void json_fields(api::JsonFields& f, ConfigDocument& d) {
   config("WorkingDir", d.config.working_dir);
   config("User", d.config.user);
   config("StopSignal", d.config.stop_signal);
-  config("ExposedPorts", ObjectKeys{d.config.exposed_ports});
   config("Volumes", ObjectKeys{d.config.volumes});
-  config("Labels", d.config.labels);
+}
+
+// The store keeps these settings in memory, and each container gets a copy. Labels and ports are
+// large in some ordinary images, and are not read.
+static Result<void> check_config_size(const api::Value& doc) {
+  constexpr std::size_t kMaxBytes = 256U << 10U, kMaxWordBytes = 4096;
+  Budget bytes(kMaxBytes);
+  for (const api::Member& section : doc.members()) {
+    if (lower(section.name) != "config") continue;
+    for (const api::Member& setting : section.value.members()) {
+      const std::string name = lower(setting.name);
+      if (name == "labels" || name == "exposedports") continue;
+      const std::size_t size = setting.value.footprint();
+      if (bytes.spend(size) && (size <= kMaxWordBytes || (name != "user" && name != "stopsignal")))
+        continue;
+      return corrupt_image(
+          fmt::format("its configuration is too large at \"{}\"", shorten(setting.name, 64)));
+    }
+  }
+  if (const std::size_t layers = doc["rootfs"]["diff_ids"].size(); layers > kMaxLayers)
+    return corrupt_image(fmt::format("it has {} layers; the maximum is {}", layers, kMaxLayers));
+  return {};
 }
 
 Result<ConfigDocument> parse_config(std::string_view json) {
   SKIFF_TRY(const auto doc, object(json, "its configuration"));
+  SKIFF_CHECK(check_config_size(doc));
   SKIFF_TRY(auto out, image_document<ConfigDocument>(doc, "its configuration"));
   for (std::string& id : out.diff_ids) {
     const std::string hex = sha256_digest_hex(id);
     if (hex.empty()) return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
     id = hex;
-  }
-  if (out.diff_ids.size() > kMaxLayers) {
-    return corrupt_image(
-        fmt::format("it has {} layers; the maximum is {}", out.diff_ids.size(), kMaxLayers));
   }
   return out;
 }

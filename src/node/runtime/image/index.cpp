@@ -72,8 +72,6 @@ static void json_fields(api::JsonFields& f, ImageRecord& r) {
   f("layers", r.layers);
   f.omit_empty("manifest", r.manifest);
   f("config", r.config);
-  f.object("config").omit_empty("exposedPorts", r.config.exposed_ports);
-  f.object("config").omit_empty("labels", r.config.labels);
   std::optional<std::vector<std::string>> identities;
   if (r.access.is_restricted()) identities = r.access.identities();
   f("restrictedTo", identities);

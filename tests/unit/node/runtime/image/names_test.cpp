@@ -1,3 +1,5 @@
+#include <fmt/format.h>
+
 #include <catch2/catch_test_macros.hpp>
 
 #include "image/documents.hpp"
@@ -127,7 +129,6 @@ TEST_CASE("the index survives being written and read") {
   r.manifest = kHex;
   r.config.entrypoint = {"/bin/sh", "-c"};
   r.config.env = {"A=1"};
-  r.config.labels["k"] = "v";
   r.config.user = "1000:1000";
   index.add(r);
   index.layers[std::string(64, 'b')] = 5;
@@ -138,7 +139,6 @@ TEST_CASE("the index survives being written and read") {
   REQUIRE(found != nullptr);
   CHECK(found->layers == r.layers);
   CHECK(found->config.entrypoint == r.config.entrypoint);
-  CHECK(found->config.labels.at("k") == "v");
   CHECK(found->manifest == kHex);
   CHECK(again->layers.at(std::string(64, 'c')) == 7);
   CHECK_FALSE(ImageIndex::parse("{\"version\":2}").has_value());
@@ -320,6 +320,17 @@ TEST_CASE("pull secrets may have an API prefix, capitalized names and wrapped ba
   REQUIRE(
       keys.add_docker_cfg(R"({"https://r.test/v2/team": {"Auth": "YW5u\nOnB3"}})", "").has_value());
   CHECK(keys.find(*ImageReference::parse("r.test/team/app")).at(0).password == "pw");
+}
+
+TEST_CASE("an image's labels may be large, but not the settings that the store keeps") {
+  const auto with = [](const std::string& setting, std::size_t bytes) {
+    const std::string text = '"' + std::string(bytes, 'x') + '"';
+    return parse_config(fmt::format(fmt::runtime(R"({{"config": {{)" + setting + "}}}}"), text));
+  };
+  CHECK(with(R"("Labels": {{"a": {}}})", 2'000'000).has_value());
+  CHECK(with(R"("Env": [{}])", 100'000).has_value());
+  CHECK(with(R"("env": [{}])", 300'000).error().message.ends_with(R"(too large at "env")"));
+  CHECK(!with(R"("User": {})", 5000).has_value());
 }
 
 }  // namespace names_test

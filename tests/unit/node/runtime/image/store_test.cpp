@@ -57,7 +57,6 @@ TEST_CASE("images from docker archives") {
   CHECK(image->config.working_dir == "/w");
   CHECK(image->config.user == "7:8");
   CHECK(image->config.stop_signal == "SIGINT");
-  CHECK(image->config.exposed_ports == std::vector<std::string>{"80/tcp"});
   CHECK(image->id == digest_of(config_of({base, top})));
   CHECK(image->size == 5);
   REQUIRE(image->layers.size() == 2);
