@@ -1,6 +1,6 @@
 """Measures what an input costs a complete server, to find costs that grow faster than the input.
 
-The inputs are the fields of inflate.py, and the pairs of products.py."""
+The inputs are the fields of inflate.py, and the pairs of products.py and repeated_inputs.py."""
 import collections
 import contextlib
 import itertools
@@ -10,6 +10,7 @@ import pathlib
 import re
 import time
 
+import repeated_inputs  # noqa: F401 (it adds to PRODUCTS)
 from api import CONNECTION_ERRORS
 from common import text_of
 from inflate import NAMESPACE, Inflater
