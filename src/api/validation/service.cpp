@@ -152,9 +152,10 @@ void validate_addresses(FieldErrors& errors, corev1::ServiceSpec spec) {
        elements("spec.loadBalancerSourceRanges", spec.load_balancer_source_ranges()))
     check_text(errors, here, trim(range), legacy_network_errors);
   const auto families = spec.ip_families();
+  std::set<std::string_view> seen_families;
   for (std::size_t i = 0; i < families.size(); ++i) {
     check_one_of(errors, at("spec.ipFamilies", i), families[i], {"IPv4", "IPv6"});
-    if (i > 0 && families[i] == families[i - 1])
+    if (!seen_families.insert(families[i]).second)
       errors.duplicate(at("spec.ipFamilies", i), families[i]);
   }
 }

@@ -181,8 +181,14 @@ Result<void> allocate_cluster_ips(const ServiceWrite& service,
   }
   if (requested.contains(""))
     return service.reject("spec.clusterIPs", requested.json(), "must not have an empty entry");
-  // Validation refuses more than two, but only after each would have been allocated.
-  if (is_headless(service.spec) || families.size() > 2) return {};
+  if (is_headless(service.spec)) return {};
+  // Validation would refuse them only after each has been allocated.
+  if (families.size() > 2) {
+    const auto& [field, list] =
+        requested.size() > 2 ? std::pair("spec.clusterIPs", &requested.json())
+                             : std::pair("spec.ipFamilies", &service.spec.ip_families().json());
+    return service.reject(field, *list, "may only hold up to 2 values");
+  }
   std::vector<std::string> ips;
   for (std::size_t i = 0; i < families.size(); ++i) {
     std::string& ip = ips.emplace_back(requested[i]);

@@ -43,6 +43,19 @@ Values allocate(Fixture& f, const Value& object, std::size_t count = 1) {
 
 }  // namespace
 
+TEST_CASE("a Service that repeats an IP family is refused, and takes no address") {
+  Fixture f({.service_cidr = "10.0.0.0/30,fd00::/126"});
+  const std::string three =
+      "ports: [{port: 80}], ipFamilyPolicy: PreferDualStack, ipFamilies: [IPv4, IPv6, IPv4]";
+  for (const char* ip :
+       {"", ", clusterIP: 10.0.0.2", ", clusterIP: 192.0.2.1", ", clusterIP: None"}) {
+    const Result<ObjectPtr> created = f.run(f.client->create(kServices, service(three + ip), {}));
+    REQUIRE(!created);
+    CHECK(created.error().message.find("spec.ipFamilies") != std::string::npos);
+  }
+  CHECK(allocate(f, with_ip("10.0.0.2")) == Values{"10.0.0.2"});
+}
+
 TEST_CASE("concurrent Services get each node port once") {
   Fixture f({.node_port_min = 30000, .node_port_max = 30003});
   const ObjectPtr first = f.run(f.client->create(kServices, with_port(30002), {})).value();
