@@ -3,6 +3,7 @@
 #include "pod_index.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/pacer.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -16,12 +17,14 @@ using AnyObject = Ptr<metav1::PartialObjectMetadata>;
 std::string orphan_key(const std::string& ns) { return "orphans in " + ns; }
 std::string large_selector_key(const std::string& ns) { return "large selectors in " + ns; }
 
-bool is_large(const api::LabelSelector& selector) {
-  Budget terms(64);
-  return !std::ranges::all_of(selector.requirements(), [&](const auto& requirement) {
-    return terms.spend(1 + requirement.values.size());
-  });
+// The most comparisons that a match takes.
+std::size_t count_terms(const api::LabelSelector& selector) {
+  std::size_t terms = 0;
+  for (const auto& requirement : selector.requirements()) terms += 1 + requirement.values.size();
+  return terms;
 }
+
+bool is_large(const api::LabelSelector& selector) { return count_terms(selector) > 64; }
 
 }  // namespace
 
@@ -123,11 +126,14 @@ Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::claim(ObjectPtr o
   const api::ObjectView view(owner->root());
   SKIFF_CO_TRY(const api::LabelSelector selector, selector_of_(view));
   std::vector<ObjectPtr> kept, changed;
+  const std::size_t terms = count_terms(selector);
+  YieldCounter comparisons(1'000'000);
   for (const ObjectPtr& object : candidates(view)) {
     const ClaimAction action =
         claim_action(view, api::ObjectView(object->root()), selector.matches(object->labels()));
     if (action != ClaimAction::ignore)
       (action == ClaimAction::keep ? kept : changed).push_back(object);
+    if (comparisons.add(terms)) co_await yield();
   }
   SKIFF_CO_TRY(const auto adopted, co_await adopt_or_release(owner, std::move(changed), outcome));
   kept.insert(kept.end(), adopted.begin(), adopted.end());

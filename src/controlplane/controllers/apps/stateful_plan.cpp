@@ -82,6 +82,7 @@ class StatefulPlanner {
   std::int64_t new_claims_ = 0;
   std::set<std::int64_t> corrected_;  // the ordinals in plan_.changed_claims
   Budget corrected_bytes_{4U << 20U};
+  Budget conflict_events_{100};
   std::set<std::int64_t> removed_;
   StatefulPlan plan_;
 };
@@ -94,11 +95,9 @@ StatefulPlanner::Next StatefulPlanner::update_claims() {
     if (correct_claims(*at) == Next::stop) return Next::stop;
     if (pods_.pod(*at)->status().phase() == "Running") report(Write::Type::update, *at, "");
   }
-  for (const ClaimPtr& claim : snapshot_.owned_claims) {
-    const std::string_view name = claim->name();
-    const auto ordinal = ordinal_of(name.substr(0, name.rfind('-')), name);
-    if (!ordinal || pods_.present().contains(*ordinal)) continue;
-    if (correct_claims(*ordinal) == Next::stop) return Next::stop;
+  for (const std::int64_t ordinal : rules_.misowned_without_pod(snapshot_.owned_claims)) {
+    if (!pods_.present().contains(ordinal) && correct_claims(ordinal) == Next::stop)
+      return Next::stop;
   }
   return rules_.deletes_when_scaled() ? Next::proceed : update_condemned_claims();
 }
@@ -111,7 +110,7 @@ StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
   const PodPtr pod = pods_.present().contains(ordinal) ? pods_.pod(ordinal) : PodPtr();
   const bool scaled_down = pod && (ordinal < start_ || ordinal >= end_);
   for (const ClaimPtr& claim : rules_.claims(ordinal)) {
-    if (!rules_.has_other_controller(*claim, ordinal)) continue;
+    if (!rules_.has_other_controller(*claim, ordinal) || !conflict_events_.spend(1)) continue;
     plan_.events.push_back({"Warning", "ConflictingController",
                             fmt::format("PersistentVolumeClaim {} has another controller, so the "
                                         "retention policy is ignored for it",
@@ -136,8 +135,11 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
   }
   const Next repaired = repair_below(end_);
   const IndexSet& present = pods_.present();
+  // An ordinal whose PVCs are not ready creates nothing, so the limit alone would not end this.
+  Budget lookups(500'000);
   for (auto i = present.first_missing(start_); i < end_ && !at_creation_limit();
        i = present.first_missing(i + 1)) {
+    if (!lookups.spend(1 + spec_.volume_claim_templates().size())) break;
     create(i);
   }
   return repaired;

@@ -172,6 +172,20 @@ bool ReplicaRules::has_misowned_claim(corev1::Pod pod, std::int64_t ordinal,
   return !corrected_claims(pod, ordinal, scaled_down, only_first).empty();
 }
 
+std::set<std::int64_t> ReplicaRules::misowned_without_pod(
+    const std::vector<ClaimPtr>& claims) const {
+  std::set<std::string, std::less<>> stems;
+  for (const auto claim_template : templates_)
+    stems.insert(claim_template.name() + "-" + set_.name());
+  std::set<std::int64_t> ordinals;
+  for (const ClaimPtr& claim : claims) {
+    const std::string_view name = claim->name(), stem = name.substr(0, name.rfind('-'));
+    const auto ordinal = stems.contains(stem) ? ordinal_of(stem, name) : std::nullopt;
+    if (ordinal && corrected(*claim, api::absent<corev1::Pod>(), false)) ordinals.insert(*ordinal);
+  }
+  return ordinals;
+}
+
 // Returns nullopt if the owners are correct. A PVC that has another controller loses ours.
 std::optional<ClaimDocument> ReplicaRules::corrected(corev1::PersistentVolumeClaim claim,
                                                      corev1::Pod pod, bool scaled_down) const {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <set>
 
 #include "objects.hpp"
 #include "skiff/api/editors/apps.hpp"
@@ -65,6 +66,9 @@ class ReplicaRules {
   std::vector<ClaimDocument> corrected_claims(corev1::Pod pod, std::int64_t ordinal,
                                               bool scaled_down, Budget& bytes) const;
   bool has_misowned_claim(corev1::Pod pod, std::int64_t ordinal, bool scaled_down) const;
+  // The ordinals of those of `claims` that are of a template, and have wrong owners if they have no
+  // pod.
+  std::set<std::int64_t> misowned_without_pod(const std::vector<ClaimPtr>& claims) const;
 
  private:
   bool waits_for_deleted_claim(corev1::Pod pod, std::int64_t ordinal) const;

@@ -519,7 +519,8 @@ Task<Result<void>> GarbageCollector::unblock_and_delete(std::uint16_t resource, 
 
 Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
   std::vector<GraphNode> dependents;
-  for (const GraphNode* d : graph_.dependents(node.uid)) dependents.push_back(*d);
+  for (const GraphNode* d : graph_.dependents(node.uid))
+    dependents.push_back({d->uid, d->resource, d->key});  // their references may be large
   std::vector<std::string> owner{node.uid};
   for (const GraphNode& dependent : dependents) {
     SKIFF_CO_TRY(const AnyObject object,
