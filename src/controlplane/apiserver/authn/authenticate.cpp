@@ -213,6 +213,8 @@ Result<UserPtr> Authenticator::from_token(std::string_view token, LegacyTokenUse
   if (!verified) return unauthorized();
   SKIFF_CHECK(check_objects_exist(*verified, token, legacy));
   auto user = std::make_shared<const User>(verified->user);
+  constexpr std::size_t kMaxCachedTokenBytes = 2048;  // its holder chooses the audiences
+  if (token.size() > kMaxCachedTokenBytes) return UserPtr(std::move(user));
   if (token_cache_.size() >= kMaxCached) token_cache_.clear();
   token_cache_.insert_or_assign(
       std::move(key), CacheEntry{std::move(*verified), user, env_.clock->now() + kTokenCacheTtl});

@@ -1,5 +1,8 @@
 #include "proxy/bodies.hpp"
 
+#include <atomic>
+
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -7,6 +10,28 @@ namespace {
 
 // Larger responses are streamed, and their links are not rewritten.
 constexpr std::size_t kMaxBufferedBytes = 4 * 1024 * 1024;
+
+// A backend can stall before the end of its response, which no connection's budget counts yet. So
+// those beyond a small size are also streamed while others hold 1/32 of the memory limit.
+class BufferedBytes {
+ public:
+  BufferedBytes() = default;
+  BufferedBytes(const BufferedBytes&) = delete;
+  BufferedBytes& operator=(const BufferedBytes&) = delete;
+  ~BufferedBytes() { total_ -= own_; }
+
+  // Returns whether the response may buffer more.
+  bool add(std::size_t bytes) {
+    constexpr std::size_t kSmallBytes = 32 * 1024;
+    own_ += bytes;
+    const std::size_t others = (total_ += bytes) - own_;
+    return own_ < kSmallBytes || (own_ < kMaxBufferedBytes && others < MemoryMonitor::limit() / 32);
+  }
+
+ private:
+  static inline std::atomic<std::size_t> total_ = 0;
+  std::size_t own_ = 0;
+};
 
 Error unreachable(const Error& reason) {
   return {Code::unavailable, "error trying to reach service: " + reason.message};
@@ -70,11 +95,12 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   const bool buffers = is_html || (length && *length <= kMaxBufferedBytes);
   std::string buffered;
   bool complete = false;
-  do {
-    SKIFF_CO_TRY(auto part, co_await response->read());
+  for (BufferedBytes held; !complete;) {
+    SKIFF_CO_TRY(const auto part, co_await response->read());
     complete = part.empty();
     buffered += part;
-  } while (buffers && !complete && buffered.size() < kMaxBufferedBytes);
+    if (!buffers || !held.add(part.size())) break;
+  }
   if (complete && is_html) buffered = rewrite_html(buffered, location);
   head.body.emplace_back(std::move(buffered));
   if (complete) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -23,7 +24,7 @@ bool is_letter(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
 class HtmlRewriter {
  public:
   HtmlRewriter(std::string_view html, const ProxyLocation& location)
-      : rest_(html), location_(location) {
+      : html_(html), rest_(html), location_(location) {
     out_.reserve(html.size() + html.size() / 16);
   }
 
@@ -38,7 +39,7 @@ class HtmlRewriter {
         copy(1);
       }
     }
-    return std::move(out_);
+    return growth_.exceeded() ? std::string(html_) : std::move(out_);
   }
 
  private:
@@ -85,12 +86,16 @@ class HtmlRewriter {
     if (quoted) copy(1);
     const std::size_t size = quoted ? rest_.find(quote) : rest_.find_first_of(" \t\r\n\f>");
     const std::string_view value = rest_.substr(0, size);
-    out_ += link ? rewrite_url(value, location_) : std::string(value);
+    const bool rewrites = link && !growth_.exceeded();
+    const std::string text = rewrites ? rewrite_url(value, location_) : std::string(value);
+    growth_.spend(text.size() - std::min(text.size(), value.size()));
+    out_ += text;
     rest_.remove_prefix(value.size());
     if (quoted) copy(1);
   }
 
-  std::string_view rest_;
+  std::string_view html_, rest_;
+  Budget growth_{4U << 20U};  // each link repeats the prefix, which the client chooses
   const ProxyLocation& location_;
   std::string out_;
 };

@@ -16,7 +16,7 @@ struct ProxyLocation {
 // Rewrites a backend link to go through the proxy. Other links are unchanged.
 std::string rewrite_url(std::string_view url, const ProxyLocation& location);
 
-// Rewrites all links in the page's tags.
+// Rewrites all links in the page's tags, or none if that would add more than 4 MiB.
 std::string rewrite_html(std::string_view html, const ProxyLocation& location);
 
 }  // namespace skiff::apiserver

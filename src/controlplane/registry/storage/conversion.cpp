@@ -169,7 +169,9 @@ void autoscaler_to_v1(Value& doc) {
 // Removes the annotation and returns its parsed content, or null if it is absent or not JSON.
 Value take_annotation(Value& doc, std::string_view name) {
   const auto annotations = api::ObjectView(doc).annotations();
-  if (!annotations.contains(name)) return {};
+  // A larger one stays, for validation to refuse.
+  constexpr std::size_t kMaxAnnotationBytes = 256U << 10U;
+  if (!annotations.contains(name) || annotations[name].size() > kMaxAnnotationBytes) return {};
   auto parsed = api::parse_json(annotations[name]);
   api::edit<AutoscalerV1>(doc).metadata().annotations().erase(name);
   return parsed ? std::move(*parsed) : Value();

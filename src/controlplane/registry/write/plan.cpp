@@ -444,7 +444,9 @@ std::vector<std::string> keys_to_lock(const Core& core, const Write& write) {
   const ItemPtr pod = core.find("", "pods", t.ns, t.name);
   if (!pod) return keys;
   const api::Ptr<api::corev1::Pod> evicted(object_of(pod));
-  for (const ItemPtr& budget : budgets_of(core, *evicted)) keys.push_back(budget->key);
+  const auto budgets = budgets_of(core, *evicted);
+  if (!budgets) return keys;  // the plan fails in the same way
+  for (const ItemPtr& budget : *budgets) keys.push_back(budget->key);
   return keys;
 }
 

@@ -129,7 +129,7 @@ Result<void> apply_scale(const Target& target, const WriteContext& context, cons
                          Plan& plan);
 
 // The PodDisruptionBudgets that select `pod`.
-std::vector<ItemPtr> budgets_of(const Core& core, api::corev1::Pod pod);
+Result<std::vector<ItemPtr>> budgets_of(const Core& core, api::corev1::Pod pod);
 
 // Returns the current version of the target, or not_found.
 Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan);

@@ -8,6 +8,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/sharing.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/plan.hpp"
@@ -124,7 +125,7 @@ Result<void> charge_budget(Core& core, const ItemPtr& item, std::string_view pod
 // Charges the one budget that covers the Pod, if any does.
 Result<void> charge_eviction(Core& core, Pod pod, Plan& plan) {
   if (api::is_pod_terminal(pod) || pod.status().phase() == "Pending" || pod.deleting()) return {};
-  const std::vector<ItemPtr> covering = budgets_of(core, pod);
+  SKIFF_TRY(const std::vector<ItemPtr> covering, budgets_of(core, pod));
   if (covering.size() > 1) {
     return Error{Code::internal,
                  "This pod has more than one PodDisruptionBudget, which the eviction subresource "
@@ -195,8 +196,13 @@ Result<void> draft_request(Core& core, Write& write, const std::string& pod, Pla
 
 }  // namespace
 
-std::vector<ItemPtr> budgets_of(const Core& core, Pod pod) {
+Result<std::vector<ItemPtr>> budgets_of(const Core& core, Pod pod) {
   std::vector<ItemPtr> budgets = core.all("policy", "poddisruptionbudgets", pod.ns());
+  Budget bytes(12U << 20U);  // each eviction parses their selectors on the loop
+  for (const ItemPtr& item : budgets) {
+    if (!bytes.spend(item->value.size()))
+      return Error{Code::internal, "the PodDisruptionBudgets of the pod's namespace are too large"};
+  }
   std::erase_if(budgets, [&](const ItemPtr& item) {
     const api::Ptr<PodDisruptionBudget> budget(object_of(item));
     const auto selector = api::LabelSelector::from(budget->spec().selector().json());

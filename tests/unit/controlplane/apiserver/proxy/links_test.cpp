@@ -48,4 +48,10 @@ TEST_CASE("a proxied page may have many scripts") {
   CHECK(out.substr(page.size()) == "<a href=" + kPrefix + "/x><style></");
 }
 
+TEST_CASE("a page that would grow too much keeps its links") {
+  std::string page;
+  for (int i = 0; i < 1000; ++i) page += "<a href=/>";
+  CHECK(rewrite_html(page, {.prefix = std::string(10'000, '/')}).size() == page.size());
+}
+
 }  // namespace links_test
