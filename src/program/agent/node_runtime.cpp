@@ -35,8 +35,8 @@ Result<std::unique_ptr<runtime::Runtime>> make_node_runtime(Env env, const std::
   options.data_dir = paths.data_dir;
   options.netns_dir = runtime::kStandardNetnsDirectory;
   options.seccomp_profile_root = paths.seccomp_profile_root;
-  // As much as a probe reports. It is held for each probe and hook, outside the pod's cgroup.
-  options.exec_output_limit = 10 << 10;
+  // Held for each probe and hook, outside the pod's cgroup. A test pod's report must fit.
+  options.exec_output_limit = 32 << 10;
   return runtime::make_runtime(env, std::move(options));
 }
 

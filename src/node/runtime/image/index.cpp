@@ -1,6 +1,8 @@
 #include "image/index.hpp"
 
 #include "skiff/api/record.hpp"
+#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/memory.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -119,6 +121,23 @@ std::string ImageIndex::encode() const {
       {.layers = layers, .builtin_names = builtin_names, .records_owners = records_owners}};
   for (const auto& [id, record] : images) file.list.push_back(record);
   return api::record_json(file);
+}
+
+Result<void> ImageIndex::check_room(const ImageRecord& record) const {
+  constexpr std::size_t kSmallBytes = 16U << 10U;
+  const auto size_of = [](const ImageRecord& r) {
+    const std::size_t items = r.config.env.size() + r.config.cmd.size() +
+                              r.config.entrypoint.size() + r.config.volumes.size();
+    return api::record_json(r.config).size() + items * sizeof(std::string);
+  };
+  if (images.contains(record.id) || size_of(record) <= kSmallBytes) return {};
+  Budget bytes(MemoryMonitor::limit() / 64);
+  bytes.spend(size_of(record));
+  for (const auto& [id, other] : images) {
+    if (const std::size_t size = size_of(other); size > kSmallBytes) bytes.spend(size);
+  }
+  if (!bytes.exceeded()) return {};
+  return invalid("this node has too many images with large environments or commands; remove some");
 }
 
 const ImageRecord* ImageIndex::find(std::string_view text,

@@ -47,6 +47,9 @@ struct ImageIndex {
   const ImageRecord* find(std::string_view text, const std::string& default_registry) const;
   // Moves `tag` to this image.
   void tag(const std::string& id, const std::string& tag);
+  // Code::invalid if `record` is new and has large settings, and too many images have. Each change
+  // of the index copies them all.
+  Result<void> check_room(const ImageRecord& record) const;
   // Adds the image, or merges it into the record with the same ID.
   void add(ImageRecord record);
   // Removes and returns the layers that no image uses.

@@ -10,6 +10,7 @@
 #include <set>
 #include <tuple>
 
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -132,9 +133,22 @@ MergedEntry MergedEntry::child(const std::string& name) const {
 }
 
 const MergedEntry& MergedView::entry(const std::string& path) {
+  constexpr std::size_t kMaxCachedBytes = 4U << 20U;
+  if (cached_bytes_ > kMaxCachedBytes) {
+    // The root and the other ancestors stay, since resolving a path asks for each in turn.
+    const std::string below = path + "/";
+    std::erase_if(entries_, [&](const auto& e) { return !below.starts_with(e.first + "/"); });
+    cached_bytes_ = 0;
+  }
+  return cached_entry(path);
+}
+
+const MergedEntry& MergedView::cached_entry(const std::string& path) {
   if (const auto it = entries_.find(path); it != entries_.end()) return it->second;
   const auto [parent, name] = split_path(path);
-  return entries_.emplace(path, entry(parent).child(name)).first->second;
+  const MergedEntry& found = entries_.emplace(path, cached_entry(parent).child(name)).first->second;
+  cached_bytes_ += (2 + found.sources.size()) * (sizeof found + path.size());
+  return found;
 }
 
 std::optional<std::string> MergedView::read_link(const std::string& path) {
@@ -152,11 +166,16 @@ Result<MergedEntry> MergedView::resolve(std::string path) {
 Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::string& layer) {
   LinkList links;
   if (!has_layer_flag(layer, kLowerLinkFlag)) return links;
+  Budget bytes(16U << 20U);
   for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
     if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return;
+    if (!bytes.spend(sizeof(LinkList::value_type) + path.size() +
+                     static_cast<std::size_t>(st.st_size)))
+      return;
     std::string& target = links.emplace_back(path.substr(1), "").second;
     sys::real_system().read_file((layer + path).c_str(), target, PATH_MAX);
   });
+  if (bytes.exceeded()) return invalid("corrupt image: a layer has too many hard links to others");
   MergedView view(distinct_layers(lower));
   for (auto& [path, target] : links) {
     SKIFF_TRY(const std::string clean, clean_path(target));

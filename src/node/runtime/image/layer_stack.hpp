@@ -52,14 +52,18 @@ class MergedView {
   explicit MergedView(const std::vector<std::string>& layers) {
     entries_.emplace("", MergedEntry::root(layers));
   }
-  // `path` is absolute and normalized. Does not follow symbolic links.
+  // `path` is absolute and normalized. Does not follow symbolic links. The result is valid until
+  // the next call.
   const MergedEntry& entry(const std::string& path);
   std::optional<std::string> read_link(const std::string& path);  // a LinkReader
   // Follows symbolic links within the image. Fails like resolve_path().
   Result<MergedEntry> resolve(std::string path);
 
  private:
+  const MergedEntry& cached_entry(const std::string& path);
+
   std::map<std::string, MergedEntry> entries_;
+  std::size_t cached_bytes_ = 0;
 };
 
 inline Result<MergedEntry> resolve_in_layers(const std::vector<std::string>& layers,

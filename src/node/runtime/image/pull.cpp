@@ -15,6 +15,7 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -67,11 +68,10 @@ Task<void> wait_abandoned(ImageStore::State::Pull* pull) {
 
 // Only what waits for a registry is interrupted. The part file stays for the next pull.
 template <class T>
-Task<Result<T>> while_wanted(std::shared_ptr<Fetch> fetch, Task<Result<T>> task) {
-  std::optional<Result<T>> result =
-      co_await race_for(std::move(task), wait_abandoned(fetch->pull.get()));
+Task<Result<T>> while_wanted(std::shared_ptr<ImageStore::State::Pull> pull, Task<Result<T>> task) {
+  std::optional<Result<T>> result = co_await race_for(std::move(task), wait_abandoned(pull.get()));
   if (result) co_return std::move(*result);
-  fetch->pull->interrupted = true;
+  pull->interrupted = true;
   co_return Error{Code::canceled, "the image is no longer needed"};
 }
 
@@ -248,7 +248,7 @@ Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor 
                                        LayerDigests digests, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
     Result<void> done =
-        co_await while_wanted(fetch, download_layer(fetch, layer, url, path, nullptr));
+        co_await while_wanted(fetch->pull, download_layer(fetch, layer, url, path, nullptr));
     if (done) {
       auto unpacked_layer = co_await unpack_download(fetch, digests, path);
       if (unpacked_layer || unpacked_layer.error().code != Code::invalid) co_return unpacked_layer;
@@ -287,7 +287,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   }
   const ScopeExit release([&] { state.early_unpacks -= early ? 1 : 0; });
   const Result<void> downloaded = co_await while_wanted(
-      fetch, download_layer(fetch, layer, "", path, early ? &*early : nullptr));
+      fetch->pull, download_layer(fetch, layer, "", path, early ? &*early : nullptr));
   std::optional<Result<NewLayer>> unpacked;
   if (early) unpacked = co_await early->result(downloaded.has_value());
   if (!downloaded) {
@@ -301,7 +301,7 @@ Task<Result<void>> provide_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                  std::string diff_id) {
   auto& state = *fetch->state;
   SKIFF_CO_TRY(const Download download,
-               co_await while_wanted(fetch, claim_part_file(fetch, layer)));
+               co_await while_wanted(fetch->pull, claim_part_file(fetch, layer)));
   const std::string path = state.disk.part_path(download.name);
   SKIFF_CO_TRY(const UniqueFd claim,
                co_await state.claim_download(sha256_digest_hex(layer.digest)));
@@ -384,7 +384,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   if (!ref.digest.empty() && sha256_digest_hex(ref.digest).empty()) {
     co_return Error{Code::invalid, "only sha256 image digests are supported"};
   }
-  const auto resolved = co_await repository->resolve(tag_or_digest);
+  const auto resolved = co_await while_wanted(pull, repository->resolve(tag_or_digest));
   if (!resolved) {
     co_return annotate(resolved.error(),
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
@@ -394,8 +394,10 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
     return LayerOrigin{ref.name(), repository->access(), repository->source()};
   };
   SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
-  SKIFF_CO_TRY(auto manifest, co_await platform_manifest(repository, *resolved, reader()));
-  SKIFF_CO_TRY(auto config, co_await configuration(repository, manifest.config_digest, reader()));
+  SKIFF_CO_TRY(auto manifest,
+               co_await while_wanted(pull, platform_manifest(repository, *resolved, reader())));
+  SKIFF_CO_TRY(auto config, co_await while_wanted(
+                                pull, configuration(repository, manifest.config_digest, reader())));
   SKIFF_CO_TRY(auto config_document, parse_config(config));
   const std::vector<std::string>& diff_ids = config_document.diff_ids;
   const auto lease = co_await lease_layers(diff_ids);
@@ -404,7 +406,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader()); };
   // Only the manifest tells where to get a layer.
   if (!manifest.source.document && std::ranges::any_of(diff_ids, is_needed)) {
-    SKIFF_CO_TRY(manifest, co_await platform_manifest(repository, manifest.source, std::nullopt));
+    SKIFF_CO_TRY(manifest, co_await while_wanted(
+                               pull, platform_manifest(repository, manifest.source, std::nullopt)));
   }
   if (manifest.source.document && diff_ids.size() != manifest.layers.size()) {
     co_return invalid(fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
@@ -516,7 +519,9 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   const Result<Keyring> logins = co_await host_logins(source_ref);
   if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
-    const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);
+    // Each pull holds its documents for as long as its registry stalls.
+    const auto bytes = std::min(static_cast<std::size_t>(options.limits.document_bytes),
+                                std::max<std::size_t>(1U << 20U, MemoryMonitor::limit() / 256));
     auto repository = std::make_shared<Repository>(*http, source_ref, auths, settings, bytes);
     return pull->offline ? fetch_offline(repository, ref) : fetch(pull, repository, ref);
   };

@@ -146,6 +146,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   record_replaced(hex);
   const std::string id = record.id;
   Edit edit = [self, record = std::move(record)](ImageIndex& i) -> Result<void> {
+    SKIFF_CHECK(i.check_room(record));
     for (const auto& l : record.layers) {
       if (i.layers.contains(l)) continue;
       const auto it = self->unpacked.find(l);

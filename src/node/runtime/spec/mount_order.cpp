@@ -23,10 +23,11 @@ Result<std::vector<std::string>> mount_targets(const std::vector<std::string>& l
   MergedView image(layers);
   std::set<std::string> placed(std::begin(kernel_directories), std::end(kernel_directories));
   const auto read_link = [&](const std::string& path) -> std::optional<std::string> {
-    for (std::string above = path; !above.empty(); above.erase(above.rfind('/'))) {
+    std::optional<std::string> target = image.read_link(path);
+    for (std::string above = path; target && !above.empty(); above.erase(above.rfind('/'))) {
       if (placed.contains(above)) return std::nullopt;
     }
-    return image.read_link(path);
+    return target;
   };
   std::vector<std::size_t> order(mounts.size());
   std::iota(order.begin(), order.end(), 0);

@@ -97,6 +97,10 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
         ids.groups.push_back(gid);
       }
     });
+    // The runtime and the pod's status keep them for each container.
+    constexpr std::size_t kMaxImageGroups = 512;
+    if (ids.groups.size() > security.supplemental_groups.size() + 1 + kMaxImageGroups)
+      return invalid(fmt::format("the image's user is in more than {} groups", kMaxImageGroups));
   }
   std::sort(ids.groups.begin(), ids.groups.end());
   ids.groups.erase(std::unique(ids.groups.begin(), ids.groups.end()), ids.groups.end());

@@ -333,4 +333,19 @@ TEST_CASE("an image's labels may be large, but not the settings that the store k
   CHECK(!with(R"("User": {})", 5000).has_value());
 }
 
+TEST_CASE("the index refuses a large configuration once it has many, but never a small one") {
+  ImageIndex index;
+  ImageRecord large;
+  large.config.env = {"A=" + std::string(200'000, '\1')};  // six times that as JSON
+  for (int i = 0; i < 55; ++i) {  // 1/64 of the 4 GiB of a process without a MemoryMonitor
+    large.id = fmt::to_string(i);
+    index.add(large);
+  }
+  CHECK(index.check_room(large).has_value());
+  large.id = "new";
+  CHECK(!index.check_room(large).has_value());
+  large.config.env = {"A=1"};
+  CHECK(index.check_room(large).has_value());
+}
+
 }  // namespace names_test

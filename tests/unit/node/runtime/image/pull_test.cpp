@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
 #include <fstream>
 
 #include "image/digest.hpp"
@@ -31,8 +32,7 @@ class FakeRegistry final : public http::Handler {
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     ++requests[request.path];
-    while (holds_layer && request.path == "/v2/team/app/blobs/" + digest_of(parts.layer))
-      co_await loop_.clock.sleep_for(1ms);
+    while (request.path == "/v2/team/app/blobs/" + withheld) co_await loop_.clock.sleep_for(1ms);
     if (request.path.starts_with("/v2/team/two/")) request.path.replace(9, 3, "app");
     exchange.respond(answer(request));
     co_return;
@@ -43,8 +43,8 @@ class FakeRegistry final : public http::Handler {
   bool tokens = false;
   bool damaged = false;  // the layer's bytes are not what the digest says
   bool redirects = false;
-  bool holds_layer = false;  // its requests get no answer meanwhile
-  bool oauth = false;        // the token server knows only POST
+  std::string withheld;  // the digest of a blob whose requests get no answer meanwhile
+  bool oauth = false;    // the token server knows only POST
   int range_status = 206;
   int broken_blobs = 0;  // initial layer requests that get 503
   std::map<std::string, int> requests;
@@ -316,7 +316,7 @@ TEST_CASE("a registry that withholds a layer does not delay its pull from anothe
   FakeRegistry slow(loop), fast(loop);
   const Scratch dir;
   Store store(loop, dir.path);
-  slow.holds_layer = true;
+  slow.withheld = digest_of(slow.parts.layer);
   const auto pull_slowly = [](ImageStore* images, std::string ref) -> Task<void> {
     CHECK((co_await images->pull(ref)).has_value());
   };
@@ -326,23 +326,24 @@ TEST_CASE("a registry that withholds a layer does not delay its pull from anothe
   while (slow.requests[layer] == 0) loop.run(loop.clock.sleep_for(1ms));
   CHECK(loop.run(store->pull(fast.host() + "/team/app:1")).has_value());
   CHECK(group.size() == 1);
-  slow.holds_layer = false;
+  slow.withheld.clear();
   loop.run(group.join());
 }
 
-TEST_CASE("a pull whose layer is withheld") {
+TEST_CASE("a pull whose layer or configuration is withheld") {
   RealLoop loop;
   FakeRegistry registry(loop);
   const Scratch dir;
   Store store(loop, dir.path);
-  registry.holds_layer = true;
+  registry.withheld =
+      digest_of(GENERATE(true, false) ? registry.parts.layer : registry.parts.config);
   const auto pull = [](ImageStore* images, std::string ref) -> Task<void> {
     (void)co_await images->pull(ref);
   };
   const std::string ref = registry.host() + "/team/app:1";
   TaskGroup group(loop.io.get_executor());
   group.spawn("slow pull", pull(&store.store, ref));
-  while (registry.requests["/v2/team/app/blobs/" + digest_of(registry.parts.layer)] == 0)
+  while (registry.requests["/v2/team/app/blobs/" + registry.withheld] == 0)
     loop.run(loop.clock.sleep_for(1ms));
   SECTION("ends with its last caller") {
     loop.run(group.cancel_and_join());
@@ -354,7 +355,7 @@ TEST_CASE("a pull whose layer is withheld") {
     CHECK(loop.run(store->pull(registry.host() + "/team/two:1")).has_value());
     CHECK(group.size() == 1);
   }
-  registry.holds_layer = false;
+  registry.withheld.clear();
   CHECK(loop.run(store->pull(ref)).has_value());
   loop.run(group.join());
 }

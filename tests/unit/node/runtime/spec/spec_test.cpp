@@ -144,6 +144,10 @@ TEST_CASE("the container's user is resolved") {
   CHECK(unknown.error().message ==
         "unable to find group ghosts: no matching entries in group file");
   CHECK(resolve_user(s, "-5", passwd, group).has_error());
+  std::string many;
+  for (int gid = 2000; gid < 2512; ++gid) many += "g:x:" + std::to_string(gid) + ":web\n";
+  CHECK(resolve_user(s, "web", passwd, many).has_value());
+  CHECK(resolve_user(s, "web", passwd, many + "g:x:9:web\n").has_error());
   CHECK(resolve_user(s, "99999999999", passwd, group).has_error());
 }
 
