@@ -1,6 +1,7 @@
 // Gives libFuzzer a target's seeds and its memory limit.
 #include <filesystem>
 #include <fstream>
+#include <iostream>
 
 #include "fuzz.hpp"
 #include "memory_limit.hpp"
@@ -25,7 +26,10 @@ int LLVMFuzzerInitialize(int* argc, char*** argv) {
   }
   const std::filesystem::path corpus = *argc > 1 ? (*argv)[1] : "";
   if (!std::filesystem::is_directory(corpus)) return 0;
-  skiff::log::set_sink([](std::string_view) {});
+  skiff::log::set_sink([](std::string_view line) {
+    // The assertion that follows this line does not name the exception.
+    if (line.find("task failed") != std::string_view::npos) std::cerr << line << '\n';
+  });
   int number = 0;
   for (const std::string_view seed : fuzz_seeds()) {
     std::ofstream(corpus / ("seed-" + std::to_string(++number)), std::ios::binary) << seed;
