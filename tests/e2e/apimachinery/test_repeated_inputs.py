@@ -1,11 +1,13 @@
 """A large input is not copied or parsed once for each of many small ones."""
+import contextlib
+
 import pytest
 
 from common import wait_for
 from growth import Attacker
-from manifests import demo_pod, manifest, owned_by, service
+from manifests import BUSYBOX, busybox_pod, demo_pod, manifest, owned_by, service
 from products import PRODUCTS, containers, keys
-from repeated_inputs import claim, pod_with_claims
+from repeated_inputs import claim, pod_with_claims, stateful_set
 from slowdown import cpu_factor
 
 pytestmark = [pytest.mark.release_build, pytest.mark.isolated, pytest.mark.full]
@@ -89,9 +91,91 @@ def test_large_claims_are_reserved_and_corrected_in_parts():
     api, names = Attacker().victim, [f"{key}-s-0" for key in keys(24)]
     api.create(*(claim(name, {"annotations": {"a": "x" * 250_000}}) for name in names), pod_with_claims(names))
     api.wait("pod", "p", lambda pod: pod["spec"].get("nodeName"))
-    template = {"metadata": {"labels": {"app": "s"}}, "spec": demo_pod("s")["spec"]}
-    spec = {"selector": {"matchLabels": {"app": "s"}}, "template": template}
-    spec["volumeClaimTemplates"] = [claim(key) for key in keys(24)]
-    spec["persistentVolumeClaimRetentionPolicy"] = {"whenDeleted": "Delete"}
-    api.create(manifest("StatefulSet", "s", "apps/v1", spec=spec))
+    api.create(stateful_set(1, [claim(key) for key in keys(24)]))
     wait_for("the owners", lambda: all("ownerReferences" in one["metadata"] for one in api.list("pvc")))
+
+
+def test_orphaning_does_not_copy_the_references_of_dependents():
+    attacker = Attacker()
+
+    def send():
+        owners = [
+            attacker.writer.create(manifest("ConfigMap", key, metadata={"labels": {"o": ""}})) for key in keys(16)
+        ]
+        references = [{"apiVersion": "x/v1", "kind": "X", "name": "x", "uid": "u" * 2_000_000}]
+        references += [owned_by(owner)["ownerReferences"][0] for owner in owners]
+        dependents = [manifest("ConfigMap", f"d{i}", metadata={"ownerReferences": references}) for i in range(20)]
+        attacker.add_copies(dependents, 1)
+        attacker.writer.expect(200, "DELETE", attacker.api.path("cm", labelSelector="o", propagationPolicy="Orphan"))
+        attacker.writer.wait_list("cm", lambda left: not left, seconds=120, labelSelector="o")
+
+    check(attacker, send)
+
+
+def test_owned_claims_do_not_each_repeat_the_work_for_their_ordinal():
+    attacker = Attacker()
+
+    def send():
+        editor, unbound = attacker.writer, {"storageClassName": ""}
+        other = owned_by(editor.create(manifest("ConfigMap", "other")), controller=True)
+        editor.create(*(claim(f"{key}-s-0", other, **unbound) for key in keys(1000)))
+        workload = stateful_set(0, [claim(key) for key in keys(1000)], whenScaled="Delete", whenDeleted="Delete")
+        owned = owned_by(editor.create(attacker.prepare(workload)))
+        editor.create(*(claim(f"x{i}-0", owned, **unbound) for i in range(4000)))
+        editor.patch("sts", "s", {"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain"}}})
+        editor.wait("sts", "s", lambda one: one["status"]["observedGeneration"] == 2)
+
+    check(attacker, send)
+
+
+def test_an_annotation_of_an_autoscaler_is_not_expanded_before_validation():
+    attacker = Attacker()
+    annotations = {"autoscaling.alpha.kubernetes.io/metrics": str([0] * 1_400_000).replace(" ", "")}
+    spec = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}, "maxReplicas": 2}
+    autoscaler = manifest("HorizontalPodAutoscaler", "h", "autoscaling/v1", {"annotations": annotations}, spec=spec)
+    assert check(attacker, attacker.add_copies, [autoscaler], 1).peak_mib < 150
+    assert attacker.refusals[0].startswith("422")
+
+
+def test_large_tokens_are_not_cached():
+    attacker = Attacker()
+    request = {"spec": {"audiences": ["https://kubernetes.default.svc.cluster.local"] * 900}}
+
+    def send():
+        path = attacker.api.path("serviceaccount", "default", subresource="token")
+        for _ in range(1500):
+            token = attacker.writer.expect(201, "POST", path, request)["status"]["token"]
+            attacker.writer.expect(200, "GET", "/api", headers={"Authorization": f"Bearer {token}"})
+
+    assert check(attacker, send).peak_mib < 150
+
+
+def test_an_eviction_does_not_parse_any_number_of_selectors():
+    attacker = Attacker()
+    spec = {"selector": {"matchExpressions": [{"key": "k", "operator": "In", "values": ["a" * 63] * 30_000}]}}
+    attacker.add_copies(
+        [manifest("PodDisruptionBudget", "b", "policy/v1", spec=spec), attacker.prepare(demo_pod("p"))], 8
+    )
+    attacker.writer.wait_ready("p")
+    path, eviction = attacker.api.path("pod", "p", subresource="eviction"), manifest("Eviction", "p", "policy/v1")
+    assert "too large" in attacker.writer.expect(500, "POST", path, eviction)["message"]
+
+
+def test_stalled_responses_of_a_pod_are_not_all_buffered():
+    attacker = Attacker()
+    attacker.server.load(name=BUSYBOX)
+    respond = r"printf 'HTTP/1.1 200 OK\r\nContent-Length: 4000001\r\n\r\n'; head -c 4000000 /dev/zero; sleep 600"
+    container = {"env": [{"name": "R", "value": respond}], "readinessProbe": {"tcpSocket": {"port": 8080}}}
+    pod = busybox_pod("p", 'exec nc -ll -p 8080 -e sh -c "$R"', container, securityContext={"runAsUser": 1000})
+
+    def send():
+        attacker.add_copies([attacker.prepare(pod)], 1)
+        attacker.writer.wait_ready("p")
+        with contextlib.ExitStack() as stack:
+            for _ in range(60):
+                connection = stack.enter_context(contextlib.closing(attacker.writer.connect()))
+                path = attacker.api.path("pod", "p:8080", subresource="proxy/")
+                connection.request("GET", path, headers={"Authorization": "Bearer editor"})
+                attacker.wait_until_idle()
+
+    assert check(attacker, send).peak_mib < 200

@@ -24,17 +24,27 @@ def claim(name, metadata=None, **spec):
     return manifest("PersistentVolumeClaim", name, metadata=metadata, spec=spec)
 
 
+def stateful_set(replicas, templates, **policy):
+    workload = idle_workload("StatefulSet", "s", "s")
+    workload["spec"] |= {
+        "replicas": replicas,
+        "podManagementPolicy": "Parallel",
+        "persistentVolumeClaimRetentionPolicy": policy or {"whenDeleted": "Delete"},
+        "volumeClaimTemplates": templates,
+    }
+    return workload
+
+
 @product(100)
 def repeated_claim_templates_and_claims(n):
     yield from (claim(f"d-s-{i}", {"annotations": {"a": "x" * 300 * n}}, storageClassName="") for i in range(4))
-    workload = idle_workload("StatefulSet", "s", "s")
-    workload["spec"] |= {
-        "replicas": 4,
-        "podManagementPolicy": "Parallel",
-        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
-        "volumeClaimTemplates": [claim("d")] * n,
-    }
-    yield workload
+    yield stateful_set(4, [claim("d")] * n)
+
+
+@product(3)
+def large_claims_and_ordinals(n):
+    yield from (claim(f"d-s-{i}", {"annotations": {"a": "x" * 250_000}}, storageClassName="") for i in range(n))
+    yield stateful_set(2**31 - 1, [claim("d", storageClassName="")])
 
 
 @product(25)
@@ -82,6 +92,20 @@ def selector_values_and_orphans(n):
         workload["spec"]["template"]["metadata"]["labels"]["y"] = ""
         yield selecting(workload, ("x", "NotIn", values(750 * n)), ("y", "Exists", []))
     yield from (idle_workload("ReplicaSet", f"r{i}", "a") for i in range(n))
+
+
+@product(800)
+def orphans_and_one_selector(n):
+    yield from (idle_workload("ReplicaSet", f"r{i}", "b") for i in range(n))
+    workload = selecting(idle_workload("Deployment", "d", "c"), ("app", "In", ["a"] * 25 * n + ["c"]))
+    del workload["spec"]["selector"]["matchLabels"]
+    yield workload
+
+
+@product(50)
+def mounts_and_their_depth(n):
+    mounts = [{"name": "v", "mountPath": f"/{i:03500}" + "/a" * (n * 5 // 8)} for i in range(n)]
+    yield demo_pod("p", {"volumeMounts": mounts}, volumes=[{"name": "v", "emptyDir": {}}])
 
 
 @product(15)
