@@ -21,6 +21,8 @@ from networks import Network
 API_ONLY = ["--disable", "kubelet,network,proxy,dns,ingress,controllers,scheduler"]
 # A node loses the right to an object as soon as the last pod or Ingress that names it is deleted, which it learns later.
 LATE_READ = r'(list failed|failed to start watch) .*(configmaps|secrets) \\"\S+\\" is forbidden: User \\"system:node:'
+# So it does for the status of a pod that has been replaced by one of the same name, as upstream.
+LATE_STATUS = r'failed to update pod status.* cannot patch resource \\"pods/status\\"'
 _numbers = itertools.count()
 
 
@@ -114,7 +116,7 @@ class Node:
     def check_rights(self):
         """The components have upstream's roles and must not need more permissions."""
         refused = [line for line in self.log().splitlines() if 'is forbidden: User \\"system:' in line]
-        expected = "|".join(filter(None, [LATE_READ, self.expected_refusal]))
+        expected = "|".join(filter(None, [LATE_READ, LATE_STATUS, self.expected_refusal]))
         refused = [line for line in refused if not re.search(expected, line)]
         assert not refused, "a component lacks a permission: " + "\n".join(refused[:3])
 

@@ -180,7 +180,10 @@ Task<void> StatusWriter::run() {
         }
         last_failure = result.error().message;
         // One that is too large would be refused again. The pod's next sync queues another.
-        if (result.error().code != Code::too_large) pending_.try_emplace(uid, p);
+        // So would that of a removed pod whose name a pod on another node has taken.
+        const Code code = result.error().code;
+        const bool is_replaced = code == Code::forbidden && !last_.contains(uid);
+        if (code != Code::too_large && !is_replaced) pending_.try_emplace(uid, p);
         if (failed_.empty()) retry_at_ = env_.clock->now() + 1s;
         failed_.insert(uid);
       }

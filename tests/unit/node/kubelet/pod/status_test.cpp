@@ -369,4 +369,25 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
   CHECK(attempts == 3);
 }
 
+TEST_CASE("a forbidden status of a pod that was removed during the write is not retried") {
+  skiff::test::Loop loop;
+  skiff::test::FakeClient api(loop.env);
+  StatusWriter writer(loop.env, api);
+  skiff::test::Tasks tasks(loop);
+  tasks.group.spawn("writer", writer.run());
+  auto pod = builders::pod("{nodeName: n}");
+  pod.member("metadata").set("name", "p");
+  const client::Ref ref = client::resources::kPods.at("default", "p");
+  const PodPtr created(api.create_now(ref, pod).value());
+  int writes = 0;
+  // Another pod has taken the name, on another node.
+  api.check_admission = [&](std::string_view, const client::Ref&) -> std::optional<Error> {
+    if (++writes == 2) writer.forget(created->uid());
+    return Error{Code::forbidden, "not bound to this node"};
+  };
+  writer.set(created, StatusPatch(yaml("{phase: Running}")));
+  loop.run(1min);
+  CHECK(writes == 2);
+}
+
 }  // namespace status_test
