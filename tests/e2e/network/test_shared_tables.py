@@ -194,7 +194,6 @@ def test_upgraded_connections(api, connect):
 @pytest.mark.isolated
 def test_gateway_ports(api):
     def wide(name):
-        # With certificates, 2,000 listeners would exceed the namespace's proxy configuration on this small server.
         listeners = [{"name": f"l{i}", "port": 8000 + i, "protocol": "HTTP"} for i in range(50)]
         spec = {"gatewayClassName": "skiff", "infrastructure": {"labels": {"a": "b"}}, "listeners": listeners}
         return manifest("Gateway", name, "gateway.networking.k8s.io/v1", spec=spec)
@@ -204,8 +203,10 @@ def test_gateway_ports(api):
 
     hostile, quiet = api.in_namespace("hostile"), api.in_namespace("quiet")
     api.wait("gatewayclass", "skiff", lambda one: "TLSRoute" in str(one))
-    hostile.create(*(wide(f"g{i:02}") for i in range(40)))
-    hostile.wait_list("gateway", lambda all_: sum(map(has_ports, all_)) == 40, seconds=120)
+    # On this small server, the proxy configuration of one namespace holds only half of the 2,000 listeners.
+    for tenant, count in (hostile, 20), (api.create_namespace("second"), 19), (api.create_namespace("third"), 1):
+        tenant.create(*(wide(f"g{i:02}") for i in range(count)))
+        tenant.wait_list("gateway", lambda all_: sum(map(has_ports, all_)) == count, seconds=120)
     quiet.create(wide("g"))
-    hostile.wait_event("g39", "TooManyPorts", seconds=120)
+    hostile.wait_event("g19", "TooManyPorts", seconds=120)
     quiet.wait("gateway", "g", has_ports, seconds=120)

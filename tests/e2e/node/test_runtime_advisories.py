@@ -345,7 +345,10 @@ def test_memory_exhaustion(server, tmp_path):
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "busybox head -c 400000000 /dev/zero; echo > /tmp/done"]}}}
     image = server.load(layer(link("etc/passwd", "/dev/zero"), entry("etc/group", type=tarfile.FIFOTYPE)))
     assert server.run_script(image, "until test -e /tmp/done; do sleep 0.2; done", lifecycle=hook) == ""
-    config, many = image_config([], ["x" * 1_000_000]), json.dumps([{"Config": "c.json"}] * 400).encode()
+    config, many = (
+        image_config([], [], Labels={"a": "x" * 1_000_000}),
+        json.dumps([{"Config": "c.json"}] * 400).encode(),
+    )
     (tmp_path / "many.tar").write_bytes(layer(entry("c.json", config), entry("manifest.json", many)))
     assert "too many images" in server.skiff("image", "import", tmp_path / "many.tar", ok=False).stderr
     assert SANITIZER or memory_of(server.process.pid, "VmHWM") - before < 300 << 20

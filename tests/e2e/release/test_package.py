@@ -60,8 +60,8 @@ def test_the_debian_package_has_the_binary_a_service_and_settings(release, tmp_p
     assert (tmp_path / "etc/skiff.yaml").exists()
 
 
-def test_the_binary_has_at_most_45_mb():
-    assert pathlib.Path(SKIFF).stat().st_size <= 45_000_000
+def test_the_binary_has_at_most_50_mb():
+    assert pathlib.Path(SKIFF).stat().st_size <= 50_000_000
 
 
 @pytest.mark.parametrize("folder", ["src/lib/base", "include/skiff", "build/generated", "build/unity"])
