@@ -211,7 +211,8 @@ Result<void> LabelSelector::check(const Requirement& r) {
 
 Result<LabelSelector> LabelSelector::parse(std::string_view text) {
   LabelSelector selector;
-  SKIFF_TRY(selector.requirements_, Parser(text).parse());
+  SKIFF_TRY(std::vector<Requirement> parsed, Parser(text).parse());
+  for (Requirement& r : parsed) selector.add(std::move(r));
   return selector;
 }
 
@@ -244,7 +245,7 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
       return bad_request("\"" + op + "\" is not a valid label selector operator");
     }
     SKIFF_TRY(Requirement r, requirement(expression.json()));
-    out.requirements_.push_back(std::move(r));
+    out.add(std::move(r));
   }
   std::ranges::stable_sort(out.requirements_, {}, &Requirement::key);
   return out;
@@ -283,8 +284,21 @@ bool LabelSelector::matches(const Requirement& r, const Value& labels) {
 
 bool LabelSelector::matches(const Value& labels) const {
   if (selects_nothing_) return false;
-  return std::all_of(requirements_.begin(), requirements_.end(),
-                     [&](const Requirement& r) { return matches(r, labels); });
+  return std::ranges::all_of(requirements_, [&](const Requirement& r) {
+    if (r.values.size() <= 1 || (r.op != Operator::in && r.op != Operator::not_in))
+      return matches(r, labels);
+    const Value* label = labels.find(r.key);
+    const bool is_listed =
+        label != nullptr &&
+        std::binary_search(r.values.begin(), r.values.end(), std::string_view(label->as_string()),
+                           std::less<std::string_view>());
+    return is_listed == (r.op == Operator::in);
+  });
+}
+
+void LabelSelector::add(Requirement r) {
+  std::ranges::sort(r.values);
+  requirements_.push_back(std::move(r));
 }
 
 std::string LabelSelector::to_string() const {
@@ -300,9 +314,7 @@ std::string LabelSelector::to_string() const {
     } else if (r.values.size() == 1) {
       out.append(in ? "=" : "!=").append(r.values[0]);
     } else {
-      std::vector<std::string> values = r.values;
-      std::ranges::sort(values);
-      out += (in ? " in (" : " notin (") + join(values, ",") + ")";
+      out += (in ? " in (" : " notin (") + join(r.values, ",") + ")";
     }
   }
   return out;

@@ -42,10 +42,10 @@ class LabelSelector {
     return requirements_;
   }
   std::string to_string() const;  // round-trips through parse()
-  void add(Requirement r) { requirements_.push_back(std::move(r)); }
+  void add(Requirement r);
 
  private:
-  std::vector<Requirement> requirements_;
+  std::vector<Requirement> requirements_;  // the values of each are sorted
   bool selects_nothing_ = false;
 };
 

@@ -17,14 +17,11 @@ using AnyObject = Ptr<metav1::PartialObjectMetadata>;
 std::string orphan_key(const std::string& ns) { return "orphans in " + ns; }
 std::string large_selector_key(const std::string& ns) { return "large selectors in " + ns; }
 
-// The most comparisons that a match takes.
-std::size_t count_terms(const api::LabelSelector& selector) {
+bool is_large(const api::LabelSelector& selector) {
   std::size_t terms = 0;
   for (const auto& requirement : selector.requirements()) terms += 1 + requirement.values.size();
-  return terms;
+  return terms > 64;
 }
-
-bool is_large(const api::LabelSelector& selector) { return count_terms(selector) > 64; }
 
 }  // namespace
 
@@ -126,14 +123,13 @@ Task<Result<std::vector<ObjectPtr>>> BaseControllerRefManager::claim(ObjectPtr o
   const api::ObjectView view(owner->root());
   SKIFF_CO_TRY(const api::LabelSelector selector, selector_of_(view));
   std::vector<ObjectPtr> kept, changed;
-  const std::size_t terms = count_terms(selector);
-  YieldCounter comparisons(1'000'000);
+  YieldCounter requirements(100'000);
   for (const ObjectPtr& object : candidates(view)) {
     const ClaimAction action =
         claim_action(view, api::ObjectView(object->root()), selector.matches(object->labels()));
     if (action != ClaimAction::ignore)
       (action == ClaimAction::keep ? kept : changed).push_back(object);
-    if (comparisons.add(terms)) co_await yield();
+    if (requirements.add(selector.requirements().size())) co_await yield();
   }
   SKIFF_CO_TRY(const auto adopted, co_await adopt_or_release(owner, std::move(changed), outcome));
   kept.insert(kept.end(), adopted.begin(), adopted.end());

@@ -23,6 +23,19 @@ Value json(std::string_view text) { return *parse_json(text); }
 }  // namespace
 
 // Rows agree with k8s.io/apimachinery v0.35 pkg/labels.
+TEST_CASE("a selector finds each of its values, in any order") {
+  using skiff::api::parse_yaml;
+  for (const std::string op : {"In", "NotIn"}) {
+    const std::string text =
+        "matchExpressions: [{key: k, operator: " + op + ", values: [z, b, '', m, b]}]";
+    const auto selector = skiff::api::LabelSelector::from(parse_yaml(text).value()).value();
+    for (const std::string value : {"z", "b", "''", "m"})
+      CHECK(selector.matches(parse_yaml("k: " + value).value()) == (op == "In"));
+    for (const char* labels : {"k: c", "other: b"})
+      CHECK(selector.matches(parse_yaml(labels).value()) == (op == "NotIn"));
+  }
+}
+
 TEST_CASE("label selectors are read and written") {
   struct Row {
     std::string_view in;
