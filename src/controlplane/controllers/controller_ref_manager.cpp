@@ -99,8 +99,9 @@ void BaseControllerRefManager::enqueue_adopters(api::ObjectView orphan) {
       enqueue_batched(owner);
     }
   }
+  // Without a delay, each of a series of orphans would have these parsed again.
   for (const ObjectPtr& object : owners_->by_index(kBySelector, large_selector_key(orphan.ns())))
-    enqueue_batched(api::ObjectView(object->root()));
+    loop_.enqueue(api::ObjectView(object->root()).key(), 2s);
 }
 
 std::vector<ObjectPtr> BaseControllerRefManager::children_of(api::ObjectView owner) const {
