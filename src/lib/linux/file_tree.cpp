@@ -6,9 +6,13 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <climits>
 #include <functional>
 #include <memory>
+#include <optional>
+#include <utility>
 #include <vector>
 
 #include "skiff/lib/base/unique_fd.hpp"
@@ -35,11 +39,12 @@ std::uint64_t allocated_bytes(const struct stat& status) {
   return static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
 }
 
-// Visits a tree depth-first, without recursion.
+// Visits a tree depth-first, without recursion. Its memory does not grow with the number of entries
+// in a directory.
 class TreeWalk {
  public:
   // Called for each entry; returns whether to descend into it.
-  using Visit = std::function<bool(int directory, const char* name, const struct stat& status)>;
+  using Visit = std::function<bool(const TreeWalk& walk, int directory, const char* name)>;
   // Called for a directory after its entries.
   using Leave = std::function<void(int directory, const char* name)>;
 
@@ -50,24 +55,43 @@ class TreeWalk {
     descend(AT_FDCWD, path.c_str());
     while (!levels_.empty()) {
       Level& level = levels_.back();
-      if (level.pending.empty()) {
+      if (!level.pending.empty()) {
+        if (!descend(level.fd.get(), level.pending.back().c_str())) finish_subdirectory();
+      } else if (level.unread) {
+        read_entries();
+      } else {
         ascend();
-      } else if (!descend(level.fd.get(), level.pending.back().c_str())) {
-        finish_subdirectory();
       }
     }
     return error_;
   }
 
+  // These three are for a Visit.
+  int top() const { return levels_.front().fd.get(); }
+  bool is_at_max_depth() const { return levels_.size() >= kMaxTreeDepth; }
+  std::string path_of(const char* name) const {
+    std::string path;
+    for (std::size_t i = 0; i + 1 < levels_.size(); ++i) path += "/" + levels_[i].pending.back();
+    return path.append("/").append(name);
+  }
+
+  // Whether a directory was read in parts. If entries were removed in between, tmpfs before Linux
+  // 6.6 has skipped others.
+  bool has_read_in_parts() const { return has_read_in_parts_; }
+
  private:
   // Deeper levels are closed while the walk is below them, and reopened through "..".
   static constexpr std::size_t kMaxOpenLevels = 32;
+  // A level takes at most half of what the levels above it have left of these, but at least one.
+  static constexpr std::size_t kMaxPending = 8192;
 
   struct Level {
     UniqueFd fd;
     dev_t device = 0;
     ino_t inode = 0;
     std::vector<std::string> pending;  // subdirectories; the last is being visited
+    std::size_t max_pending = kMaxPending / 2;
+    std::optional<off_t> unread = 0;  // the position of the entries that have not been visited
   };
 
   static bool open_level(int parent, const char* name, Level& out) {
@@ -81,24 +105,44 @@ class TreeWalk {
 
   bool descend(int parent, const char* name) {
     Level level;
-    const bool opened = open_level(parent, name, level);
-    const std::unique_ptr<DIR, int (*)(DIR*)> entries(
-        opened ? ::fdopendir(::fcntl(level.fd.get(), F_DUPFD_CLOEXEC, 0)) : nullptr, ::closedir);
-    if (!entries) {
-      if (error_ == 0 && errno != ENOENT) error_ = errno;
+    if (!open_level(parent, name, level)) {
+      record_error();
       return false;
     }
-    while (const dirent* entry = ::readdir(entries.get())) {
-      const std::string_view child = entry->d_name;
-      struct stat status {};
-      if (child != "." && child != ".." && cached_status(level.fd.get(), entry->d_name, status) &&
-          visit_(level.fd.get(), entry->d_name, status)) {
-        level.pending.emplace_back(child);
-      }
+    if (!levels_.empty()) {
+      const Level& above = levels_.back();
+      const std::size_t taken = std::min(above.pending.capacity() / 2, above.max_pending - 1);
+      level.max_pending = above.max_pending - taken;
     }
     if (levels_.size() > kMaxOpenLevels) levels_.back().fd.reset();
     levels_.push_back(std::move(level));
     return true;
+  }
+
+  void read_entries() {
+    Level& level = levels_.back();
+    const int directory = level.fd.get();
+    off_t position = *std::exchange(level.unread, std::nullopt);
+    const bool is_positioned = position == 0 || ::lseek(directory, position, SEEK_SET) >= 0;
+    const std::unique_ptr<DIR, int (*)(DIR*)> entries(
+        is_positioned ? ::fdopendir(::fcntl(directory, F_DUPFD_CLOEXEC, 0)) : nullptr, ::closedir);
+    if (!entries) return record_error();
+    while (const dirent* entry = ::readdir(entries.get())) {
+      // On 32 bits, ext4's positions are hashes that collide, and a seek goes to the first entry.
+      const bool can_resume = std::exchange(position, entry->d_off) != entry->d_off;
+      const std::string_view name = entry->d_name;
+      if (name == "." || name == ".." || !visit_(*this, directory, entry->d_name)) continue;
+      level.pending.emplace_back(name);
+      if (can_resume && level.pending.size() >= level.max_pending) {
+        level.unread = entry->d_off;
+        has_read_in_parts_ = true;
+        return;
+      }
+    }
+  }
+
+  void record_error() {
+    if (error_ == 0 && errno != ENOENT) error_ = errno;
   }
 
   void ascend() {
@@ -127,6 +171,79 @@ class TreeWalk {
   Leave leave_;
   std::vector<Level> levels_;
   int error_ = 0;
+  bool has_read_in_parts_ = false;
+};
+
+// One pass over a tree, which removes what it can.
+class TreeRemoval {
+ public:
+  explicit TreeRemoval(const std::string& path) {
+    if (!remove_or_enter(AT_FDCWD, path.c_str())) return;
+    const auto leave = [this](int directory, const char* name) {
+      record_change(::unlinkat(directory, name, AT_REMOVEDIR));
+    };
+    TreeWalk walk(std::bind_front(&TreeRemoval::visit, this), leave);
+    const int unreadable = walk.run(path);
+    leave(AT_FDCWD, path.c_str());
+    if (error_ != 0 && unreadable != 0) error_ = unreadable;
+    has_left_entries_ = has_left_entries_ || walk.has_read_in_parts();
+  }
+
+  int error() const { return error_; }
+  bool needs_another_pass() const { return error_ != 0 && has_left_entries_ && changes_ > 0; }
+
+ private:
+  bool visit(const TreeWalk& walk, int directory, const char* name) {
+    // The directory may have become a mount point between its own visit and its opening.
+    if (is_mount_root(directory, "") || !remove_or_enter(directory, name)) return false;
+    if (!walk.is_at_max_depth()) return true;
+    has_left_entries_ = true;
+    for (;;) {
+      const std::string moved = "deep-" + std::to_string(names_tried_++);
+      const int result = ::renameat(directory, name, walk.top(), moved.c_str());
+      if (result != 0 && (errno == ENOTEMPTY || errno == EEXIST || errno == ENOTDIR)) continue;
+      record_change(result);
+      return false;
+    }
+  }
+
+  // Returns true for a directory, whose entries must be removed first.
+  bool remove_or_enter(int directory, const char* name) {
+    struct stat status {};
+    if (!cached_status(directory, name, status)) {
+      if (errno != ENOTDIR) record_error(errno);
+      return false;
+    }
+    if (!S_ISDIR(status.st_mode)) {
+      record_change(::unlinkat(directory, name, 0));
+      return false;
+    }
+    if (is_mount_root(directory, name)) {
+      record_error(EBUSY);
+      return false;
+    }
+    if ((status.st_mode & S_IRWXU) != S_IRWXU && ::geteuid() != 0) {
+      // If this fails, so does the removal, which reports the error.
+      std::ignore = ::fchmodat(directory, name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
+    }
+    return true;
+  }
+
+  void record_change(int result) {
+    if (result == 0) {
+      ++changes_;
+    } else {
+      record_error(errno);
+    }
+  }
+
+  void record_error(int number) {
+    if (error_ == 0 && number != ENOENT) error_ = number;
+  }
+
+  int error_ = 0;
+  std::uint64_t changes_ = 0, names_tried_ = 0;
+  bool has_left_entries_ = false;
 };
 
 }  // namespace
@@ -156,51 +273,34 @@ TreeUsage tree_usage(const std::string& path) {
   TreeUsage usage;
   struct stat top {};
   if (::stat(path.c_str(), &top) != 0) return usage;
-  const auto count = [&](int, const char*, const struct stat& status) {
-    if (status.st_dev != top.st_dev) return false;
+  const auto count = [&](const TreeWalk& walk, int directory, const char* name) {
+    struct stat status {};
+    if (!cached_status(directory, name, status) || status.st_dev != top.st_dev) return false;
     usage.bytes += allocated_bytes(status);
     ++usage.files;
-    return S_ISDIR(status.st_mode);
+    return S_ISDIR(status.st_mode) && !walk.is_at_max_depth();
   };
   TreeWalk(count, [](int, const char*) {}).run(path + "/.");
   return usage;
 }
 
+void for_each_entry(const std::string& root, const EntryVisitor& visit) {
+  const auto visit_path = [&](const TreeWalk& walk, int directory, const char* name) {
+    const std::string path = walk.path_of(name);
+    struct stat status {};
+    return root.size() + path.size() < PATH_MAX &&
+           ::fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) == 0 && visit(path, status) &&
+           S_ISDIR(status.st_mode);
+  };
+  TreeWalk(visit_path, [](int, const char*) {}).run(root + "/.");
+}
+
 Result<void> remove_tree(const std::string& path) {
-  int error = 0;
-  const auto remove = [&](int directory, const char* name, int flags) {
-    if (::unlinkat(directory, name, flags) != 0 && errno != ENOENT && error == 0) error = errno;
-  };
-  const auto visit = [&](int directory, const char* name, const struct stat& status) {
-    // The directory may have become a mount point between its own visit and its opening.
-    if (directory != AT_FDCWD && is_mount_root(directory, "")) return false;
-    if (!S_ISDIR(status.st_mode)) {
-      remove(directory, name, 0);
-      return false;
-    }
-    if (is_mount_root(directory, name)) {
-      if (error == 0) error = EBUSY;
-      return false;
-    }
-    if ((status.st_mode & S_IRWXU) != S_IRWXU && ::geteuid() != 0) {
-      // If this fails, so does the removal, which reports the error.
-      std::ignore = ::fchmodat(directory, name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
-    }
-    return true;
-  };
-  const auto leave = [&](int directory, const char* name) {
-    remove(directory, name, AT_REMOVEDIR);
-  };
-  struct stat top {};
-  if (::lstat(path.c_str(), &top) != 0) {
-    if (errno != ENOENT && errno != ENOTDIR) error = errno;
-  } else if (visit(AT_FDCWD, path.c_str(), top)) {
-    const int unreadable = TreeWalk(visit, leave).run(path);
-    leave(AT_FDCWD, path.c_str());
-    if (error != 0 && unreadable != 0) error = unreadable;
+  for (;;) {
+    const TreeRemoval pass(path);
+    if (pass.error() == 0) return {};
+    if (!pass.needs_another_pass()) return errno_error(pass.error(), "failed to remove " + path);
   }
-  if (error != 0) return errno_error(error, "failed to remove " + path);
-  return {};
 }
 
 }  // namespace skiff::sys

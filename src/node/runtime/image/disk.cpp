@@ -48,8 +48,11 @@ bool is_digest_name(const std::string& name) {
 
 bool has_other_owners(const std::string& layer) {
   bool found = false;
-  for_each_entry(layer, [&, user = ::geteuid(), group = ::getegid()](auto&, const struct stat& st) {
+  const uid_t user = ::geteuid();
+  const gid_t group = ::getegid();
+  sys::for_each_entry(layer, [&](const std::string&, const struct stat& st) {
     found = found || st.st_uid != user || st.st_gid != group;
+    return !found;
   });
   return found;
 }
@@ -416,7 +419,8 @@ Result<std::vector<std::string>> ImageDisk::generate_layers(
     append(diff_ids[i]);
     SKIFF_CHECK(generate(generated[i], links, &Extractor::link_outside));
   }
-  SKIFF_CHECK(generate(generated.back(), inherited_directories(paths), &Extractor::add_directory));
+  SKIFF_TRY(const DirectoryList directories, inherited_directories(paths));
+  SKIFF_CHECK(generate(generated.back(), directories, &Extractor::add_directory));
   return ids;
 }
 

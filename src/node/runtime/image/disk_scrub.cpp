@@ -16,6 +16,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/noatime_view.hpp"
 
 namespace skiff::runtime {
@@ -81,7 +82,7 @@ LayerChecksums layer_checksums(const std::string& layer, LayerCheck check, Pace*
   std::uint64_t metadata = 0, content = 0, size = 0;
   std::vector<char> buffer;
   const auto visit = [&](const std::string& path, const struct stat& st) {
-    if (pace != nullptr && !pace->spend(kBytesPerEntry)) return;
+    if (pace != nullptr && !pace->spend(kBytesPerEntry)) return false;
     std::uint64_t hash = 0;
     const auto add = [&hash](std::string_view bytes) { hash = hash_bytes(bytes, hash); };
     const std::string file = layer + path;
@@ -92,12 +93,13 @@ LayerChecksums layer_checksums(const std::string& layer, LayerCheck check, Pace*
     }
     if (S_ISLNK(st.st_mode)) add(links_in(AT_FDCWD, "")(file).value_or(""));
     metadata += hash;
-    if (check != LayerCheck::content) return;
+    if (check != LayerCheck::content) return true;
     for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
     add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
     content += S_ISREG(st.st_mode) && st.st_size > 0 ? hash_file(file, hash, pace, buffer) : hash;
+    return true;
   };
-  for_each_entry(layer, visit);
+  sys::for_each_entry(layer, visit);
   return {size, fmt::format("{:016x}", metadata), fmt::format("{:016x}", content)};
 }
 
@@ -114,17 +116,17 @@ std::string LayerChecksums::encode() const {
 bool correct_files(const std::string& damaged, const std::string& intact) {
   bool corrected = true;
   Pace unlimited;
-  std::set<std::string> directories = {""};  // of both, so that no symlink is followed
-  for_each_entry(intact, [&](const std::string& path, const struct stat& st) {
+  sys::for_each_entry(intact, [&](const std::string& path, const struct stat& st) {
     struct stat old {};
-    const bool is_alike = directories.contains(path.substr(0, path.rfind('/'))) &&
-                          ::lstat((damaged + path).c_str(), &old) == 0 && old.st_mode == st.st_mode;
-    corrected = corrected && is_alike;
-    if (is_alike && S_ISDIR(st.st_mode)) directories.insert(path);
-    if (!is_alike || !S_ISREG(st.st_mode)) return;
-    if (have_same_content(damaged + path, intact + path, unlimited)) return;
+    if (::lstat((damaged + path).c_str(), &old) != 0 || old.st_mode != st.st_mode) {
+      corrected = false;
+      return false;  // so that no symlink in the damaged layer is followed
+    }
+    if (!S_ISREG(st.st_mode)) return true;
+    if (have_same_content(damaged + path, intact + path, unlimited)) return true;
     // A write clears the set-user-ID bits and capabilities, which only takes privileges away.
     if (!overwrite_file(damaged + path, intact + path)) corrected = false;
+    return true;
   });
   return corrected;
 }

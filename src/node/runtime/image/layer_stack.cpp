@@ -7,11 +7,11 @@
 #include <array>
 #include <climits>
 #include <filesystem>
-#include <set>
 #include <tuple>
 
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -19,12 +19,17 @@ namespace {
 
 // The first requires privilege in the initial user namespace; see sys::overlay_needs_userxattr.
 constexpr std::array kOverlayPrefixes = {"trusted.overlay.", "user.overlay."};
-constexpr int kMaxInheritanceDepth = 64;  // limits the work that a hostile image can cause
+constexpr int kMaxInheritanceDepth = 64;           // limits the work that a hostile image can cause
+constexpr std::size_t kMaxListBytes = 16U << 20U;  // a LinkList or DirectoryList in memory
 
 FileMeta directory_meta(const std::string& path) {
   struct stat st {};
   if (::lstat(path.c_str(), &st) != 0) return {};
   return {st.st_mode & 07777U, st.st_uid, st.st_gid, st.st_mtim, image_xattrs(path)};
+}
+
+bool have_same_access(const FileMeta& a, const FileMeta& b) {
+  return std::tie(a.mode, a.uid, a.gid, a.xattrs) == std::tie(b.mode, b.uid, b.gid, b.xattrs);
 }
 
 // Returns the host path of the directory that gives the directory `path` of layer `index` its
@@ -46,33 +51,65 @@ std::string declaring_directory(const std::vector<std::string>& layers, std::siz
   return found;
 }
 
+std::size_t bytes_in_memory(const DirectoryList::value_type& directory) {
+  std::size_t bytes = sizeof directory + directory.first.size();
+  for (const auto& xattr : directory.second.xattrs) {
+    bytes += sizeof xattr + xattr.first.size() + xattr.second.size();
+  }
+  return bytes;
+}
+
+// Calls `visit` once with the name of each subdirectory of any of the sources, until it returns
+// false. Returns whether they contain a character device, which may be a whiteout.
+bool for_each_subdirectory(const std::vector<std::string>& sources,
+                           const std::function<bool(const std::string&)>& visit) {
+  bool has_devices = false;
+  for (auto source = sources.begin(); source != sources.end(); ++source) {
+    std::error_code error, ignored;
+    for (std::filesystem::directory_iterator it(*source, error), end; !error && it != end;
+         it.increment(error)) {
+      if (it->is_symlink(ignored)) continue;
+      has_devices = has_devices || it->is_character_file(ignored);
+      if (!it->is_directory(ignored)) continue;
+      const std::string name = it->path().filename();
+      const bool is_topmost = std::none_of(source + 1, sources.end(), [&](const auto& upper) {
+        struct stat st {};
+        return ::lstat((upper + "/" + name).c_str(), &st) == 0;
+      });
+      if (is_topmost && !visit(name)) return has_devices;
+    }
+  }
+  return has_devices;
+}
+
+struct InheritedDirectories {
+  DirectoryList list;
+  std::size_t bytes = 0;
+
+  bool is_too_large() const { return bytes > kMaxListBytes; }
+};
+
 void collect_inherited(const std::vector<std::string>& layers, const MergedEntry& directory,
-                       int depth, DirectoryList& out) {
+                       int depth, InheritedDirectories& out) {
   if (directory.type != S_IFDIR || depth > kMaxInheritanceDepth) return;
   const std::string& source = directory.sources.back();
   std::size_t index = layers.size() - 1;
   while (layers[index] + directory.path != source) --index;
-  const FileMeta wanted = directory_meta(declaring_directory(layers, index, directory.path));
-  const FileMeta top = directory_meta(source);
-  bool correct = std::tie(top.mode, top.uid, top.gid, top.xattrs) ==
-                 std::tie(wanted.mode, wanted.uid, wanted.gid, wanted.xattrs);
-  out.emplace_back(trim(directory.path, "/"), wanted);
-  const std::size_t size = out.size();
+  FileMeta wanted = directory_meta(declaring_directory(layers, index, directory.path));
+  const bool is_correct = have_same_access(wanted, directory_meta(source));
+  out.list.emplace_back(trim(directory.path, "/"), std::move(wanted));
+  const std::size_t size = out.list.size();
+  out.bytes += bytes_in_memory(out.list.back());
 
-  std::set<std::string> children;
-  for (const std::string& path : directory.sources) {
-    std::error_code error, ignored;
-    for (std::filesystem::directory_iterator it(path, error), end; !error && it != end;
-         it.increment(error)) {
-      if (it->is_symlink(ignored)) continue;
-      if (it->is_directory(ignored)) children.insert(it->path().filename());
-      if (directory.sources.size() == 1 && it->is_character_file(ignored)) correct = false;
-    }
-  }
-  for (const auto& name : children) {
+  const bool has_devices = for_each_subdirectory(directory.sources, [&](const std::string& name) {
+    if (out.is_too_large()) return false;
     collect_inherited(layers, directory.child(name), depth + 1, out);
-  }
-  if (correct && out.size() == size) out.pop_back();
+    return true;
+  });
+  const bool lists_whiteouts = has_devices && directory.sources.size() == 1;
+  if (!is_correct || lists_whiteouts || out.list.size() > size || out.is_too_large()) return;
+  out.bytes -= bytes_in_memory(out.list.back());
+  out.list.pop_back();
 }
 
 }  // namespace
@@ -166,14 +203,15 @@ Result<MergedEntry> MergedView::resolve(std::string path) {
 Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::string& layer) {
   LinkList links;
   if (!has_layer_flag(layer, kLowerLinkFlag)) return links;
-  Budget bytes(16U << 20U);
-  for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
-    if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return;
+  Budget bytes(kMaxListBytes);
+  sys::for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return true;
     if (!bytes.spend(sizeof(LinkList::value_type) + path.size() +
                      static_cast<std::size_t>(st.st_size)))
-      return;
+      return false;
     std::string& target = links.emplace_back(path.substr(1), "").second;
     sys::real_system().read_file((layer + path).c_str(), target, PATH_MAX);
+    return true;
   });
   if (bytes.exceeded()) return invalid("corrupt image: a layer has too many hard links to others");
   MergedView view(distinct_layers(lower));
@@ -191,11 +229,16 @@ Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::s
   return links;
 }
 
-DirectoryList inherited_directories(const std::vector<std::string>& layers) {
-  DirectoryList out;
-  if (layers.empty()) return out;
+Result<DirectoryList> inherited_directories(const std::vector<std::string>& layers) {
+  if (layers.empty()) return DirectoryList();
+  InheritedDirectories out;
   collect_inherited(layers, MergedEntry::root(distinct_layers(layers)), 0, out);
-  return out;
+  if (out.is_too_large()) {
+    return invalid(
+        "the image has too many directories that inherit a lower layer's owner or mode, or have "
+        "whiteouts");
+  }
+  return std::move(out.list);
 }
 
 std::vector<std::pair<std::string, std::string>> image_xattrs(const std::string& path) {

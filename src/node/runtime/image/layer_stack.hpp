@@ -82,9 +82,9 @@ Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::s
 // The directories of an extra top layer by relative path, parents first; empty if none is needed.
 // It gives implicit directories the owner, mode and attributes that a lower layer gave them. It
 // also turns directories with whiteouts into merged ones, because overlayfs lists the whiteouts of
-// others. `layers` may have repetitions.
+// others. `layers` may have repetitions. Code::invalid if there are too many.
 using DirectoryList = std::vector<std::pair<std::string, FileMeta>>;
-DirectoryList inherited_directories(const std::vector<std::string>& layers);
+Result<DirectoryList> inherited_directories(const std::vector<std::string>& layers);
 
 // The extended attributes of an entry, except those of overlayfs and SELinux, sorted by name.
 std::vector<std::pair<std::string, std::string>> image_xattrs(const std::string& path);

@@ -1,6 +1,5 @@
 #include "image/path_walk.hpp"
 
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -42,21 +41,6 @@ std::pair<std::string, std::string> split_path(std::string_view path) {
   const auto slash = path.rfind('/');
   if (slash == std::string_view::npos) return {"", std::string(path)};
   return {std::string(path.substr(0, slash)), std::string(path.substr(slash + 1))};
-}
-
-void for_each_entry(const std::string& root, const EntryVisitor& visit) {
-  std::vector<std::string> pending(1);
-  while (!pending.empty()) {
-    const std::string directory = std::move(pending.back());
-    pending.pop_back();
-    for (const auto& name : files::list_or_empty(root + directory)) {
-      const std::string path = directory + "/" + name;
-      struct stat st {};
-      if (::lstat((root + path).c_str(), &st) != 0) continue;
-      visit(path, st);
-      if (S_ISDIR(st.st_mode)) pending.push_back(path);
-    }
-  }
 }
 
 }  // namespace skiff::runtime

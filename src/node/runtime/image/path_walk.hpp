@@ -1,7 +1,5 @@
-// Path resolution and traversal in untrusted file trees.
+// Path resolution in untrusted file trees.
 #pragma once
-
-#include <sys/stat.h>
 
 #include <functional>
 #include <optional>
@@ -28,10 +26,5 @@ LinkReader links_in(int at, std::string root);
 
 // "a/b/c" -> {"a/b", "c"}; "c" -> {"", "c"}.
 std::pair<std::string, std::string> split_path(std::string_view path);
-
-// Calls `visit` for each entry below `root` with its relative path, such as "/a/b". Does not follow
-// links, and skips what cannot be read. Blocks.
-using EntryVisitor = std::function<void(const std::string& path, const struct stat& st)>;
-void for_each_entry(const std::string& root, const EntryVisitor& visit);
 
 }  // namespace skiff::runtime

@@ -1,5 +1,6 @@
 #include "image/layer.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -13,6 +14,7 @@
 #include "image/digest.hpp"
 #include "image/disk.hpp"
 #include "image/extract.hpp"
+#include "image/layer_stack.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "support/source_path.hpp"
 
@@ -227,6 +229,30 @@ TEST_CASE("layer size limits") {
     const Scratch to;
     CHECK(unpack(c.bytes, to.path, c.limits).error().code == Code::too_large);
   }
+}
+
+TEST_CASE("the list of inherited directories is bounded") {
+  const Scratch lower, upper;
+  std::string parent;
+  while (parent.size() < 3500) parent += std::string(250, 'p') + "/";
+  const auto add = [&](int first, int last) {
+    for (int i = first; i < last; ++i) {
+      const std::string path = parent + std::to_string(i);
+      fs::create_directories(lower.path / path);
+      fs::permissions(lower.path / path, fs::perms::owner_all);
+      fs::create_directories(upper.path / path);
+      const UniqueFd implicit(::open((upper.path / path).c_str(), O_RDONLY | O_CLOEXEC));
+      if (!set_layer_flag(implicit.get(), kImplicitFlag)) SKIP("no extended attributes");
+    }
+    return inherited_directories({lower.path, upper.path});
+  };
+  const auto few = add(0, 10);
+  REQUIRE(few.has_value());
+  CHECK(std::ranges::count(*few, 0700U, [](const auto& each) { return each.second.mode; }) >= 10);
+  CHECK(few->size() == 1 + 14 + 10);  // each once, with its parents
+  const auto many = add(10, 5000);
+  REQUIRE_FALSE(many.has_value());
+  CHECK(many.error().code == Code::invalid);
 }
 
 TEST_CASE("damaged layers are refused") {
