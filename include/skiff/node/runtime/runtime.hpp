@@ -110,6 +110,12 @@ struct SandboxConfig {
   bool privileged = false;      // one of its containers is
   // The user, groups and SELinux options of a CRI runtime's sandbox process. Not kept in a status.
   SecurityContext security;
+
+  // Labels and annotations can take megabytes, and only a CRI runtime has a use for them.
+  void drop_metadata() noexcept {
+    labels.clear();
+    annotations.clear();
+  }
 };
 
 enum class Propagation : std::uint8_t { none, host_to_container, bidirectional };
@@ -362,6 +368,7 @@ class Runtime {
   // Stops the sandbox, then removes its containers and all its state. Succeeds if unknown.
   virtual Task<Result<void>> remove_sandbox(std::string id) = 0;
   virtual Result<SandboxStatus> sandbox_status(const std::string& id) const = 0;
+  // Without labels and annotations.
   virtual std::vector<SandboxStatus> list_sandboxes() const = 0;
   // In-place pod resize: the pod's cgroup.
   virtual Task<Result<void>> update_sandbox_resources(std::string id, Resources resources) = 0;

@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/metrics.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -94,6 +95,15 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageHisto
   return std::move(out).release();
 }
 
+// "" selects all objects.
+registry::ListOptions selecting_name(const std::string& name) {
+  api::FieldSelector selector;
+  if (!name.empty()) selector.add({"metadata.name", true, name});
+  registry::ListOptions options;
+  options.field_selector = selector.to_string();
+  return options;
+}
+
 }  // namespace
 
 void UsageHistory::add(const Sample& sample) {
@@ -136,6 +146,18 @@ void KubeletUsage::add(std::string_view metrics, TimePoint now) {
 }
 
 Task<void> UsageCollector::read(std::string name) {
+  std::shared_ptr<SharedFetch> shared = fetches_[name].lock();
+  if (!shared || shared->is_done) {
+    fetches_[name] = shared = std::make_shared<SharedFetch>(env_.executor);
+  }
+  // If the request that is fetching is cancelled, the next one takes over.
+  const Mutex::Lock lock = co_await shared->mutex.lock();
+  if (shared->is_done) co_return;
+  co_await fetch(std::move(name));
+  shared->is_done = true;
+}
+
+Task<void> UsageCollector::fetch(std::string name) {
   if (const auto kubelet = kubelets_.for_node(name)) {
     const auto response = co_await kubelet->client->request(
         {.url = kubelet->url + "/metrics/resource", .timeout = 5s, .max_body = kMaxUsageResponse});
@@ -157,6 +179,7 @@ Task<void> UsageCollector::refresh(std::vector<std::string> names) {
   std::erase_if(by_name_, [&](const auto& entry) {
     return entry.second.responses == 0 || now - entry.second.received > kSampleExpiry;
   });
+  std::erase_if(fetches_, [](const auto& entry) { return entry.second.expired(); });
   std::erase_if(names, [&](const std::string& n) { return by_name_[n].is_current(now); });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
@@ -170,11 +193,11 @@ Task<void> UsageCollector::refresh(std::vector<std::string> names) {
 
 Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
   std::map<std::string, ObjectPtr> selected;
-  const auto listing = registry_.list({api::find_resource("", "v1", "nodes"), "", "", ""}, {});
+  const auto listing =
+      registry_.list({api::find_resource("", "v1", "nodes"), "", "", ""}, selecting_name(name));
   std::vector<std::string> names;
   for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
     const ObjectPtr node = registry::object_of(item);
-    if (!name.empty() && node->name() != name) continue;
     names.push_back(node->name());
     selected[node->name()] = node;
   }
@@ -192,13 +215,14 @@ Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
 }
 
 Task<std::vector<Value>> UsageCollector::list_pod_metrics(std::string ns, std::string name) {
-  const auto listing = registry_.list({api::find_resource("", "v1", "pods"), ns, "", ""}, {});
+  const auto listing =
+      registry_.list({api::find_resource("", "v1", "pods"), ns, "", ""}, selecting_name(name));
   std::vector<ObjectPtr> pods;
   std::set<std::string> names;
   for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
     ObjectPtr pod = registry::object_of(item);
     const std::string node = api::corev1::Pod(pod->root()).spec().node_name();
-    if (node.empty() || (!name.empty() && pod->name() != name)) continue;
+    if (node.empty()) continue;
     if (api::corev1::Pod(pod->root()).status().phase() != "Running") continue;
     names.insert(node);
     pods.push_back(std::move(pod));

@@ -6,12 +6,14 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "proxy/kubelet_client.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/env.hpp"
+#include "skiff/lib/base/mutex.hpp"
 
 namespace skiff::apiserver {
 
@@ -64,12 +66,21 @@ class UsageCollector {
  private:
   // Fetches samples until each reachable node has two, of which the later one is recent.
   Task<void> refresh(std::vector<std::string> names);
+  // Concurrent requests share one fetch, because each makes the kubelet measure all of its pods.
   Task<void> read(std::string name);
+  Task<void> fetch(std::string name);
+
+  struct SharedFetch {
+    Mutex mutex;
+    bool is_done = false;
+    explicit SharedFetch(Executor executor) : mutex(std::move(executor)) {}
+  };
 
   Env env_;
   registry::Registry& registry_;
   const KubeletClient& kubelets_;
   std::map<std::string, KubeletUsage> by_name_;
+  std::map<std::string, std::weak_ptr<SharedFetch>> fetches_;  // by node
 };
 
 }  // namespace skiff::apiserver

@@ -340,6 +340,7 @@ Task<Result<void>> RuntimeImpl::recover() {
     auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
     sandbox->status.id = f.id;
     sandbox->status.config = f.record->config;
+    sandbox->status.config.drop_metadata();  // 0.1.0 has recorded it
     sandbox->status.created_at = f.record->created_at;
     if (!sandbox->status.config.host_network) sandbox->status.netns_path = layout_.netns(f.id);
     sandboxes_[f.id] = sandbox;

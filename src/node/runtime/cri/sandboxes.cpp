@@ -178,6 +178,7 @@ std::vector<std::string> RuntimeImpl::containers_of(const std::string& sandbox_i
 }
 
 Task<Result<std::string>> RuntimeImpl::run_sandbox(SandboxConfig config) {
+  config.drop_metadata();
   return uninterrupted("run sandbox", do_run_sandbox(std::move(config)));
 }
 

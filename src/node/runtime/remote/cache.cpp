@@ -297,7 +297,7 @@ Result<SandboxStatus> RemoteRuntime::sandbox_status(const std::string& id) const
 
 std::vector<SandboxStatus> RemoteRuntime::list_sandboxes() const {
   std::vector<SandboxStatus> out;
-  for (const auto& [id, sandbox] : sandboxes_) out.push_back(sandbox);
+  for (const auto& [id, sandbox] : sandboxes_) out.emplace_back(sandbox).config.drop_metadata();
   return out;
 }
 

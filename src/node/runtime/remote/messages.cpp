@@ -119,8 +119,7 @@ v1::LinuxResources encode_resources(const Resources& r, const StringMap& unified
 v1::PodSandboxConfig encode_sandbox(const SandboxConfig& c, const RemoteOptions& options) {
   v1::PodSandboxConfig out{c};
   SandboxConfig saved = c;
-  saved.labels.clear();
-  saved.annotations.clear();
+  saved.drop_metadata();
   out.annotations[kConfigAnnotation] = api::record_json(saved);
   out.labels = with_pod_labels(c.labels, c, options);
   const std::string root = cgroup_name(options.state_dir), group = pod_cgroup(c);
