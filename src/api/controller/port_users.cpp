@@ -1,5 +1,7 @@
 #include "skiff/api/controller/port_users.hpp"
 
+#include <algorithm>
+
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 
@@ -22,20 +24,24 @@ PortNames service_port_names(api::corev1::Service service) {
 
 }  // namespace
 
+bool has_balancer_address_of(api::corev1::Service service, api::corev1::Node node) {
+  return std::ranges::any_of(service.status().load_balancer().ingress(), [&](auto entry) {
+    return !entry.ip().empty() && entry.ip_mode() != api::corev1::LoadBalancerIPMode::kProxy &&
+           is_address_of(node, entry.ip());
+  });
+}
+
+bool has_external_ip_of(api::corev1::Service service, api::corev1::Node node) {
+  return std::ranges::any_of(service.spec().external_ips(),
+                             [&](const auto& address) { return is_address_of(node, address); });
+}
+
 PortNames balancer_ports_on(api::corev1::Service service, api::corev1::Node node) {
-  for (const auto entry : service.status().load_balancer().ingress()) {
-    const bool on_node = entry.ip_mode() != api::corev1::LoadBalancerIPMode::kProxy &&
-                         is_address_of(node, entry.ip());
-    if (on_node && !entry.ip().empty()) return service_port_names(service);
-  }
-  return {};
+  return has_balancer_address_of(service, node) ? service_port_names(service) : PortNames();
 }
 
 PortNames direct_ports_on(api::corev1::Service service, api::corev1::Node node) {
-  PortNames out;
-  for (const auto& address : service.spec().external_ips()) {
-    if (out.empty() && is_address_of(node, address)) out = service_port_names(service);
-  }
+  PortNames out = has_external_ip_of(service, node) ? service_port_names(service) : PortNames();
   for (const auto port : service.spec().ports()) {
     if (port.node_port() != 0)
       out.insert(wellknown::port_name(port.protocol().str(), port.node_port()));

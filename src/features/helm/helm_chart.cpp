@@ -9,6 +9,7 @@
 #include "skiff/api/client/cached_resource.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "static_charts.hpp"
 
 namespace skiff::helm {
@@ -29,6 +30,7 @@ constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
 constexpr Duration kInitialRetryDelay = 50ms;  // for the kinds to be served
 constexpr Duration kMaxRetryDelay = 10s;
 constexpr Duration kInputPollPeriod = 60s;
+constexpr std::size_t kMaxSecretMebibytes = 8;  // of a chart's valuesSecrets, which are hashed
 
 // Whether the controller, or that of k3s, created `object` for a chart of this name.
 bool belongs_to(const api::Object& candidate, const api::Object& chart) {
@@ -133,11 +135,19 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
 Task<Result<HelmSecrets>> HelmController::secrets_of(const api::Object* chart,
                                                      HelmChartConfig config) {
   HelmSecrets out;
+  Budget bytes(kMaxSecretMebibytes << 20U);
   const std::vector<std::string> names = helm_watched_secrets(view_of(*chart), config);
   for (const std::string& name : names) {
     const auto secret = co_await context_.client->get(resources::kSecrets.at(chart->ns(), name));
     if (!secret && secret.error().code != Code::not_found) co_return secret.error();
-    if (secret) out.emplace_back(*secret);
+    if (!secret) continue;
+    if (!bytes.spend((*secret)->json().size())) {
+      const std::string message =
+          fmt::format("the Secrets in valuesSecrets exceed {} MiB together", kMaxSecretMebibytes);
+      event(*chart, "Warning", "ValuesTooLarge", message);
+      co_return invalid(message);
+    }
+    out.emplace_back(*secret);
   }
   co_return out;
 }

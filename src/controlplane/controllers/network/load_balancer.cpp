@@ -70,12 +70,14 @@ class LoadBalancerController final : public LoopController {
   }
 
  private:
-  Keys port_users(const auto& ports) const {
-    Keys keys;
+  std::vector<Ptr<corev1::Service>> port_users(const auto& ports) const {
+    std::vector<Ptr<corev1::Service>> users;
     for (const std::string& port : ports) {
-      for (const auto& service : services_.by_index(kByPort, port)) keys.push_back(service->key());
+      for (const auto& service : services_.by_index(kByPort, port)) users.emplace_back(service);
+      // Services that share many ports would be listed once for each.
+      if (users.size() > 2 * services_.size()) return all_where(services_, wants_balancer);
     }
-    return keys;
+    return users;
   }
 
   // Warns about node ports and external IP ports that are not proxied because skiff listens there.
@@ -86,9 +88,12 @@ class LoadBalancerController final : public LoopController {
     // Nodes are mostly alike, and a large cluster has many Services.
     constexpr std::size_t kMaxNodes = 100;
     std::size_t count = 0;
+    std::optional<PortNames> with_external_ip, without;
     for (const auto& node : nodes_.all()) {
       if (++count > kMaxNodes) return;
-      const std::string conflict = builtin_conflict(direct_ports_on(service, *node), *node);
+      auto& ports = has_external_ip_of(service, *node) ? with_external_ip : without;
+      if (!ports) ports = direct_ports_on(service, *node);
+      const std::string conflict = builtin_conflict(*ports, *node);
       if (conflict.empty()) continue;
       return event(service, "Warning", "PortNotAvailable",
                    "not served on " + node->name() + ": port " + conflict);
@@ -108,7 +113,8 @@ class LoadBalancerController final : public LoopController {
     for (const std::string& port : ports) {
       for (const auto& pod : pods_.by_index(kByPort, port)) {
         const auto node = nodes_.get("", pod->spec().node_name());
-        if (!node || !balancer_ports_on(service, *node).empty()) continue;
+        if (!node || out.contains(node->name()) || has_balancer_address_of(service, *node))
+          continue;
         out.try_emplace(node->name(), port + " is a host port of pod " + pod->key().to_string());
       }
     }
@@ -122,8 +128,8 @@ class LoadBalancerController final : public LoopController {
     for (const std::string& port : balancer_ports(service)) {
       for (const auto& other : services_.by_index(kByPort, port)) {
         if (!is_older(*other, service)) continue;
-        out.try_emplace(has_pools ? balancer_pool(*other) : "",
-                        fmt::format("{} belongs to Service {}", port, other->key().to_string()));
+        const auto [entry, is_new] = out.try_emplace(has_pools ? balancer_pool(*other) : "");
+        if (is_new) entry->second = port + " belongs to Service " + other->key().to_string();
         if (out.contains("")) return out;
       }
     }

@@ -17,15 +17,17 @@ constexpr const char* kWaitingByNode = "local-path: unbound claims by selected n
 
 bool is_local_path(Pv volume) { return volume.annotations()[kProvisionedBy] == kLocalPath; }
 
-// Whether this is local-path-provisioner under its default provisioner name.
-bool is_rancher_provisioner(api::appsv1::Deployment deployment) {
+bool runs_local_path_provisioner(api::appsv1::Deployment deployment) {
   constexpr std::string_view kProgram = "local-path-provisioner";
   const corev1::Container container = deployment.spec().template_().spec().containers()[0];
-  if (deployment.spec().replicas() == 0 ||
-      (container.name() != kProgram && container.image().find(kProgram) == std::string::npos))
-    return false;
-  // The name can be in the command, the arguments or the environment.
-  const std::string text = api::to_json(container.json());
+  return deployment.spec().replicas() != 0 &&
+         (container.name() == kProgram || container.image().find(kProgram) != std::string::npos);
+}
+
+// The name can be in the command, the arguments or the environment, so this encodes the container.
+bool has_default_provisioner_name(api::appsv1::Deployment deployment) {
+  const std::string text =
+      api::to_json(deployment.spec().template_().spec().containers()[0].json());
   const auto mentions = [&](const char* word) { return text.find(word) != std::string::npos; };
   return mentions(wellknown::local_path::kRancherProvisioner) ||
          !(mentions("--provisioner-name") || mentions("PROVISIONER_NAME"));
@@ -62,7 +64,7 @@ class LocalPathProvisioner final : public LoopController {
     const auto unbound_claims = [this](auto) {
       return all_where(claims_, [](Pvc claim) { return claim.spec().volume_name().empty(); });
     };
-    watches(deployments_, unbound_claims, [](auto previous, auto current) {
+    watches(deployments_, unbound_claims, [this](auto previous, auto current) {
       return is_rancher_provisioner(previous) || is_rancher_provisioner(current);
     });
     watches(roles_, unbound_claims, when::differs(allows_creating_volumes));
@@ -116,13 +118,18 @@ class LocalPathProvisioner final : public LoopController {
     return false;
   }
 
+  bool is_rancher_provisioner(api::appsv1::Deployment deployment) const {
+    return runs_local_path_provisioner(deployment) && may_create_volumes(deployment) &&
+           has_default_provisioner_name(deployment);
+  }
+
   // Both provisioners name a volume after its claim's UID, so no claim gets two.
   bool serves(Pvc claim) const {
     const auto& name = claim.annotations()[kProvisioner];
     if (name != wellknown::local_path::kRancherProvisioner || !serves_rancher_)
       return name == kLocalPath;
     for (const auto& deployment : deployments_.all()) {
-      if (!is_rancher_provisioner(*deployment) || !may_create_volumes(*deployment)) continue;
+      if (!is_rancher_provisioner(*deployment)) continue;
       event(claim, "Normal", "ExternalProvisioning",
             fmt::format("Deployment {} serves {}; the built-in provisioner is {}",
                         deployment->key().to_string(), name, kLocalPath));

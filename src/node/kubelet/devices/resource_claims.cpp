@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/lib/base/backoff.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
@@ -43,9 +44,10 @@ using DraResponse = grpc::Wrapper<grpc::Strings>;  // one of those, encoded, for
 
 namespace resourcev1 = api::resourcev1;
 
-constexpr Duration kDraDriverTimeout = 45s;   // per driver call
-constexpr Duration kDriverGracePeriod = 30s;  // for a driver to restart
-constexpr Duration kPollPeriod = 5s;          // between checks of the drivers' sockets
+constexpr Duration kDraDriverTimeout = 45s;        // per driver call
+constexpr Duration kDriverGracePeriod = 30s;       // for a driver to restart
+constexpr Duration kPollPeriod = 5s;               // between checks of the drivers' sockets
+constexpr std::size_t kMaxReportedDevices = 4096;  // in the status of a pod
 
 // The supported registration versions and their gRPC service names.
 constexpr std::pair<std::string_view, std::string_view> kServices[] = {
@@ -93,10 +95,10 @@ std::set<std::string> drivers_of(resourcev1::ResourceClaim claim) {
   return out;
 }
 
-// The requests that the container uses, by claim name; "" for all requests of a claim.
-std::multimap<std::string, std::string> claim_requests(corev1::Pod pod,
-                                                       corev1::Container container) {
-  std::multimap<std::string, std::string> out;
+// The claims and requests that the container uses; "" stands for all requests of a claim.
+std::set<std::pair<std::string, std::string>> claim_requests(corev1::Pod pod,
+                                                             corev1::Container container) {
+  std::set<std::pair<std::string, std::string>> out;
   const ClaimReferences references(pod);
   for (const corev1::ResourceClaim reference : container.resources().claims()) {
     if (const auto name = references.claim_name(reference)) out.emplace(*name, reference.request());
@@ -383,6 +385,8 @@ std::map<std::string, Value> DraManager::health(corev1::Pod pod) const {
   if (pod.spec().resource_claims().empty()) return out;
   const auto prepared = prepared_claims(pod);
   const ClaimReferences references(pod);
+  // Each container may refer to one claim under many names.
+  Budget reported(kMaxReportedDevices);
   for (const corev1::Container container : pod.spec().containers()) {
     for (const corev1::ResourceClaim reference : container.resources().claims()) {
       const auto& request = reference.request();
@@ -390,6 +394,7 @@ std::map<std::string, Value> DraManager::health(corev1::Pod pod) const {
       if (claim == prepared.end()) continue;
       const std::vector<AssignedDevice> devices = devices_of(*claim->second, request);
       if (devices.empty()) continue;
+      if (!reported.spend(devices.size())) return out;
       const auto status =
           api::edit<corev1::ResourceStatus>(out[container.name()].push_back(Value()));
       status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
