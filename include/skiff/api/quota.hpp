@@ -20,6 +20,8 @@ std::optional<GroupResource> quota_group_resource(std::string_view resource);
 
 // Returns the quota usage of `object`, keyed like spec.hard.
 ResourceList quota_usage(const GroupResource& group_resource, const Value& object);
+// Whether that is the same for all objects of the resource, so that an empty one can stand for any.
+bool is_only_counted(const GroupResource& group_resource);
 
 // Returns true if `resource`, a key of spec.hard, limits an extended resource. Its usage is that of
 // the pods plus claimed_extended_resources().

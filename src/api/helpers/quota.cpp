@@ -232,6 +232,13 @@ ResourceList quota_usage(const GroupResource& group_resource, const Value& objec
   return out;
 }
 
+bool is_only_counted(const GroupResource& group_resource) {
+  const auto& [group, resource] = group_resource;
+  if (group == "resource.k8s.io") return resource != "resourceclaims";
+  return !group.empty() ||
+         (resource != "pods" && resource != "services" && resource != "persistentvolumeclaims");
+}
+
 bool is_extended_quota(std::string_view resource) {
   return resource.starts_with(kRequests) && resource.find('/') != std::string_view::npos &&
          quota_group_resource(resource) == GroupResource{"", "pods"};

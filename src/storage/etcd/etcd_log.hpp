@@ -50,7 +50,7 @@ class EtcdLog final : public store::Log {
   Task<Error> as_expired(Error error);
   Task<Result<Revision>> newest_until(Revision until);
   Task<Result<std::vector<store::Record>>> key_history(std::string key, Revision after,
-                                                       Revision until);
+                                                       Revision until, std::size_t limit);
   Task<Result<std::vector<store::Record>>> range_history(store::Range range, Revision after,
                                                          Revision until, std::size_t limit);
   Task<Result<store::Record>> tombstone_at(Revision at);

@@ -187,11 +187,8 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
   if (!last) co_return co_await as_expired(last.error());
   if (*last <= after) co_return std::vector<store::Record>();
   if (range.end == range.begin + '\0') {
-    auto records = co_await key_history(range.begin, after, *last);
-    if (records) {
-      if (limit != 0 && records->size() > limit) records->resize(limit);
-      co_return records;
-    }
+    auto records = co_await key_history(range.begin, after, *last, limit);
+    if (records) co_return records;
     if (records.error().code != Code::not_found) co_return co_await as_expired(records.error());
   }
   auto records = co_await range_history(std::move(range), after, *last, limit);
@@ -211,7 +208,7 @@ Task<Result<store::Record>> EtcdLog::tombstone_at(Revision at) {
 // A key that exists at `until`: watches that key alone, up to its version at `until`. Fails with
 // not_found if the caller must use range_history() instead.
 Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, Revision after,
-                                                              Revision until) {
+                                                              Revision until, std::size_t limit) {
   const std::string name = codec_.keys.object(key);
   SKIFF_CO_TRY(const auto current, co_await gateway_.range(RangeRequest{name, "", until, 1, true}));
   if (current.kvs.empty()) co_return Error{Code::not_found, ""};
@@ -232,7 +229,7 @@ Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, R
       } else {
         SKIFF_CO_TRY(out.emplace_back(), codec_.record(event.kv));
       }
-      if (event.kv.modified == last) co_return out;
+      if (event.kv.modified == last || out.size() == limit) co_return out;
     }
   }
 }

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::store {
@@ -289,9 +290,14 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
   return commit_locally(std::move(ops));
 }
 
+bool MvccStore::has_too_many_waiting_bytes() const {
+  return waiting_bytes_ > 0 &&
+         waiting_bytes_ > std::min(options_.max_waiting_bytes, MemoryMonitor::limit() / 4);
+}
+
 std::optional<Error> MvccStore::write_rejection() const {
   if (closed_) return closed_error();
-  if (waiting_bytes_ > options_.max_waiting_bytes) {
+  if (has_too_many_waiting_bytes()) {
     return Error{Code::too_many_requests,
                  "the disk cannot keep up with the writes; try again later"};
   }

@@ -147,6 +147,7 @@ class MvccStore final : public Store {
   ItemPtr add_record(Op&& op, const Item* before, Batch& batch);
   Revision newest_pending(const Op& transaction) const;
   Task<std::vector<Result<ItemPtr>>> commit_locally(std::vector<Op> ops);
+  bool has_too_many_waiting_bytes() const;
   std::optional<Error> write_rejection() const;
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);
@@ -186,8 +187,9 @@ class MvccStore final : public Store {
   Task<bool> link_history(std::vector<Record> records, std::vector<Change>* out);
   // Records what each key's first record replaced. Keys in `seen` are skipped.
   using Replaced = std::unordered_map<std::string_view, ItemPtr>;
-  Task<Result<void>> find_replaced(std::span<const Record> records,
-                                   std::unordered_set<std::string_view>* seen, Replaced* out);
+  Task<Result<std::size_t>> find_replaced(std::span<const Record> records,
+                                          std::unordered_set<std::string_view>* seen,
+                                          Replaced* out);
   void prepend_change(Change change);
   void scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
                    std::vector<Record>& out) const;

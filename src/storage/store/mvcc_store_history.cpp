@@ -79,14 +79,16 @@ Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after
 void MvccStore::scan_window(const Range& range, Revision& cursor, Revision until, std::size_t limit,
                             std::vector<Record>& out) const {
   std::size_t i = history_.first_after(cursor);
+  Budget read(Pager::kMaxBytesReadPerStep);
   for (std::size_t n = 0; i < history_.size(); ++n, ++i) {
-    const bool enough = n >= kChangesPerIteration || (limit != 0 && out.size() >= limit);
+    const bool enough =
+        n >= kChangesPerIteration || read.exceeded() || (limit != 0 && out.size() >= limit);
     if (enough && !history_.continues_revision(i)) return;
     const Change& change = history_[i];
     if (change.revision() > until) break;
     cursor = change.revision();
     if (!range.contains(change.item->key)) continue;
-    pager_.use(*change.item);
+    pager_.use(*change.item, read);
     out.push_back(change.record());
   }
   cursor = until;
@@ -161,22 +163,25 @@ Task<bool> MvccStore::read_log_history(Revision target, Revision from, std::vect
   co_return bound == 0 || bytes <= bound;
 }
 
-Task<Result<void>> MvccStore::find_replaced(std::span<const Record> records,
-                                            std::unordered_set<std::string_view>* seen,
-                                            Replaced* out) {
+// Returns the bytes that it has added.
+Task<Result<std::size_t>> MvccStore::find_replaced(std::span<const Record> records,
+                                                   std::unordered_set<std::string_view>* seen,
+                                                   Replaced* out) {
   std::vector<Record> first_records;
   for (const Record& record : records) {
     if (seen->insert(record.item->key).second && record.previous != 0)
       first_records.push_back(record);
   }
-  if (first_records.empty()) co_return Result<void>();
+  if (first_records.empty()) co_return 0;
   auto versions = co_await log_->superseded_by(std::move(first_records));
   if (!versions) co_return versions.error();
+  std::size_t bytes = 0;
   for (Record& version : *versions) {
+    bytes += History::size_of(*version.item);
     const std::string_view key = version.item->key;
     out->emplace(key, std::move(version.item));
   }
-  co_return Result<void>();
+  co_return bytes;
 }
 
 // Links each record to its previous version.
@@ -184,14 +189,16 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
   Replaced before;
   {
     std::unordered_set<std::string_view> seen;
-    for (std::size_t from = 0; from < records.size(); from += kRecordsPerIteration) {
-      const auto chunk =
-          std::span(records).subspan(from, std::min(kRecordsPerIteration, records.size() - from));
+    // The previous versions may be much larger than the records.
+    Budget bytes(max_window_bytes() == 0 ? SIZE_MAX : max_window_bytes());
+    for (std::span<const Record> rest = records; !rest.empty();) {
+      const auto chunk = rest.first(log_read_limit(std::min(kRecordsPerIteration, rest.size())));
+      rest = rest.subspan(chunk.size());
       const auto found = co_await find_replaced(chunk, &seen, &before);
       if (!found) {
         log::warn("store", "failed to read history for a watch", {{"error", found.error()}});
       }
-      if (!found || closed_) co_return false;
+      if (!found || !bytes.spend(*found) || closed_) co_return false;
       co_await yield();
     }
   }

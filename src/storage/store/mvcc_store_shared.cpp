@@ -103,7 +103,7 @@ Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> 
 Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   std::vector<Result<ItemPtr>> out;
   const std::size_t count = ops.size();
-  if (waiting_bytes_ > options_.max_waiting_bytes) {
+  if (has_too_many_waiting_bytes()) {
     const Error busy{Code::too_many_requests,
                      "the leader cannot keep up with the writes; try again later"};
     out.assign(count, busy);

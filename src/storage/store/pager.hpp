@@ -6,6 +6,7 @@
 #include <span>
 
 #include "history.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::store {
@@ -28,6 +29,13 @@ class Pager {
   void use(const Item& item) {
     if (item.pageable) use_entry(item);
   }
+  // The same for one of many items in a step, which should end once `read` is exceeded.
+  void use(const Item& item, Budget& read) {
+    const bool was_paged_out = item.is_paged_out();
+    use(item);
+    if (was_paged_out) read.spend(item.value.size());
+  }
+  static constexpr std::size_t kMaxBytesReadPerStep = 2U << 20U;
   // Returns the summary of `item` if that suffices, and otherwise `item`, after use() if needed.
   ItemPtr use(const ItemPtr& item, Detail detail);
   std::size_t paged_out_bytes() const noexcept { return paged_out_; }

@@ -279,13 +279,15 @@ void WatchDispatcher::before_drop(const Change& change) {
 void WatchDispatcher::catch_up(Watcher& watcher) {
   std::size_t i = history_->first_after(watcher.cursor);
   const std::size_t stop = i + kCatchUpStep;
+  Budget read(Pager::kMaxBytesReadPerStep);
   for (; i < history_->size(); ++i) {
-    const bool enough = i >= stop || watcher.pending.size() >= watcher.options.max_pending;
+    const bool enough =
+        i >= stop || read.exceeded() || watcher.pending.size() >= watcher.options.max_pending;
     if (enough && !history_->continues_revision(i)) break;
     const Change& change = (*history_)[i];
     watcher.cursor = change.revision();
     if (!matches(watcher, change)) continue;
-    pager_->use(*change.item);
+    pager_->use(*change.item, read);
     ++events_;
     watcher.pending.push_back(change.event());
   }

@@ -50,6 +50,12 @@ std::string format_amounts(const ResourceList& amounts, const ResourceList& name
   return out;
 }
 
+// Does not read `item` if only its existence matters, so it may be paged out then.
+ObjectPtr charged_object(const api::GroupResource& resource, const ItemPtr& item) {
+  if (!api::is_only_counted(resource)) return object_of(item);
+  return api::Object::make(Value::object());
+}
+
 // Whether a pod is new, or enters the scope Terminating.
 bool enters_quotas(const QuotaRequest& request) {
   return request.old == nullptr ||
@@ -87,7 +93,9 @@ QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::str
 
 // Counts every object of the kind, for one account or for all.
 void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
-  const auto objects = store_.range(usage.range, 0, 0, store::Detail::summary);
+  const auto detail =
+      api::is_only_counted(usage.group_resource) ? store::Detail::deferred : store::Detail::summary;
+  const auto objects = store_.range(usage.range, 0, 0, detail);
   if (!objects) return;
   if (!usage.watch || only == nullptr) {
     store::WatchOptions options;
@@ -103,7 +111,8 @@ void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
     account = api::QuotaTally(account.spec());
     if (!account.group_resources().contains(usage.group_resource)) continue;
     for (const ItemPtr& item : objects->items) {
-      account.change(usage.group_resource, nullptr, &object_of(item)->root());
+      account.change(usage.group_resource, nullptr,
+                     &charged_object(usage.group_resource, item)->root());
     }
   }
 }
@@ -117,9 +126,10 @@ void QuotaUsage::apply_changes(ResourceUsage& usage) {
     return;
   }
   for (const store::Event& event : *events) {
-    const ObjectPtr before = event.previous ? object_of(event.previous) : nullptr;
+    const ObjectPtr before =
+        event.previous ? charged_object(usage.group_resource, event.previous) : nullptr;
     const bool erased = event.type == store::Event::Type::erase;
-    const ObjectPtr after = erased ? nullptr : object_of(event.item);
+    const ObjectPtr after = erased ? nullptr : charged_object(usage.group_resource, event.item);
     for (auto& [name, account] : usage.accounts) {
       account.change(usage.group_resource, before ? &before->root() : nullptr,
                      after ? &after->root() : nullptr);
