@@ -5,6 +5,7 @@ import pytest
 
 from common import wait_for
 from growth import Attacker
+from inflate import NAMESPACE
 from manifests import BUSYBOX, busybox_pod, demo_pod, manifest, owned_by, service
 from products import PRODUCTS, containers, keys
 from repeated_inputs import claim, pod_with_claims, stateful_set
@@ -179,3 +180,77 @@ def test_stalled_responses_of_a_pod_are_not_all_buffered():
                 attacker.wait_until_idle()
 
     assert check(attacker, send).peak_mib < 200
+
+
+def unread(attacker, stack, path):
+    """Sends a request of the editor, whose response is not read before `stack` is closed."""
+    connection = stack.enter_context(contextlib.closing(attacker.writer.connect()))
+    connection.request("GET", path, headers={"Authorization": "Bearer editor"})
+    return connection
+
+
+def add_megabytes(attacker, count):
+    attacker.add_copies([manifest("ConfigMap", "large", data={"a": "x" * 1_000_000})], count)
+
+
+def test_concurrent_lists_of_an_old_revision_do_not_exhaust_the_memory():
+    attacker = Attacker()
+
+    def send():
+        add_megabytes(attacker, 90)
+        revision = attacker.writer.get("cm", None, limit=1)["metadata"]["resourceVersion"]
+        attacker.delete_all()
+        path = attacker.api.path("cm", resourceVersion=revision, resourceVersionMatch="Exact")
+        with contextlib.ExitStack() as stack:
+            connections = [unread(attacker, stack, path) for _ in range(12)]
+            assert {connection.getresponse().status for connection in connections} == {200, 429}
+
+    check(attacker, send)
+
+
+@pytest.mark.parametrize("query", [{}, {"watch": "true"}], ids=["list", "watch"])
+def test_unread_responses_release_deleted_objects_when_memory_is_low(query):
+    attacker = Attacker()
+    with contextlib.ExitStack() as stack:
+        while not attacker.refusals:
+            attacker.delete_all()
+            add_megabytes(attacker, 70)
+            response = unread(attacker, stack, attacker.api.path("cm", **query)).getresponse()
+            assert response.status == 200
+        assert attacker.refusals[0].startswith("429")
+        attacker.delete_all()
+
+        def accepts_more():
+            attacker.refusals = []
+            add_megabytes(attacker, 150)
+            attacker.delete_all()
+            return not attacker.refusals
+
+        wait_for("the memory of the deleted objects", accepts_more, seconds=25)
+
+
+def test_concurrent_requests_for_metrics_do_not_each_copy_the_pods():
+    attacker = Attacker()
+
+    def send():
+        pod = demo_pod("p", metadata={"annotations": dict.fromkeys(keys(25_000), "")})
+        attacker.add_copies([attacker.prepare(pod)], 9)
+        attacker.writer.wait_list("pod", lambda pods: sum(one["status"]["phase"] == "Running" for one in pods) == 9)
+        path = f"/apis/metrics.k8s.io/v1beta1/namespaces/{NAMESPACE}/pods/p"
+        with contextlib.ExitStack() as stack:
+            connections = [unread(attacker, stack, path) for _ in range(40)]
+            assert 200 in {connection.getresponse().status for connection in connections}
+
+    assert check(attacker, send).peak_mib < 200
+
+
+def test_a_secret_is_not_hashed_for_each_mention_in_a_chart():
+    attacker = Attacker()
+
+    def send():
+        attacker.writer.create(manifest("Secret", "s", stringData={"a": "x" * 1_000_000}))
+        spec = {"chart": "a", "valuesSecrets": [{"name": "s"}] * 400}
+        attacker.api.create(manifest("HelmChart", "h", "helm.cattle.io/v1", spec=spec))
+        attacker.api.wait_list("event", lambda events: "ValuesTooLarge" in [event["reason"] for event in events])
+
+    assert check(attacker, send).peak_mib < 150

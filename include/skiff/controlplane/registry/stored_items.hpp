@@ -9,6 +9,8 @@ namespace skiff::registry {
 
 // The store keys of the object that `target` names, or else of its collection.
 store::Range key_range(const Target& target);
+// The keys that a watch reads for its initial events. Empty if it has none, or invalid options.
+std::optional<store::Range> initial_range(const Target& target, const ListOptions& options);
 
 // Whether the objects of a built-in kind are stored under another group or version.
 bool is_stored_as_other(const api::Resource& served);

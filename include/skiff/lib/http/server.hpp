@@ -98,6 +98,9 @@ class Handler {
 class MemoryBudget;
 std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes);
 
+// While MemoryMonitor::is_low(), an authenticated client has this long to read a large response.
+inline constexpr Duration kMaxReadTimeWhileLow = 10s;
+
 struct Limits {
   std::size_t header_bytes = 256 * 1024;     // request line and fields; 431 if exceeded
   std::size_t header_fields = 1000;          // 431 if exceeded

@@ -10,6 +10,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/base/seconds.hpp"
@@ -272,6 +273,7 @@ class WatchSession {
       response_format_.now = clock_.wall();
       part.reserve(events->size() * 3);
       std::size_t bytes = 0, work = 0;
+      std::optional<TimePoint> first_part_sent;
       for (WatchEvent& e : *events) {
         work += encoding_work(e);
         if (work >= Pacer::kMinWork) {
@@ -285,7 +287,16 @@ class WatchSession {
         unsent_ = !last;
         if (!co_await write(std::exchange(part, {}))) co_return;
         bytes = 0;
-        if (!last) co_await yield();
+        if (last) break;
+        // The rest may keep deleted objects in memory.
+        if (!first_part_sent) first_part_sent = clock_.now();
+        if (clock_.now() - *first_part_sent > http::kMaxReadTimeWhileLow &&
+            MemoryMonitor::is_low()) {
+          const Error slow{Code::expired, "the watch is read too slowly while memory is low"};
+          co_await write(error_event(response_format_.form, slow));
+          co_return;
+        }
+        co_await yield();
       }
       co_await wait_to_batch(events->size());
     }
@@ -421,9 +432,8 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   Result<void> allowed;
   if (const store::Revision past = registry::watch_revision(request.options)) {
     allowed = co_await history_access_.check_watch(c, past);
-  } else if (request.options.send_initial_events != false &&
-             request.options.field_selector.find("metadata.name") == std::string::npos) {
-    co_await registry_.store().page_in(registry::key_range(target), 0, detail);
+  } else if (auto range = registry::initial_range(target, request.options)) {
+    co_await registry_.store().page_in(std::move(*range), 0, detail);
   }
   auto watcher = allowed ? registry_.watch(target, request.options, detail) : allowed.error();
   // A resourceVersion that is too old or too new is reported as an event.

@@ -16,6 +16,7 @@
 #include "skiff/controlplane/registry/admission_settings.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
+#include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "storage/custom_versions.hpp"
 
@@ -50,6 +51,7 @@ struct Core {
   YieldCounter work{512 * 1024};
   mutable Pacer pacer;
   mutable ConversionCache converted;
+  mutable Mutex reading_log{env.executor};  // each read sizes itself by the available memory
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_, TaskGroup& tasks_)

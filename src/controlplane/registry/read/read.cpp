@@ -330,6 +330,17 @@ Task<Result<void>> convert_listed(const Core* core, const ListState* r, std::spa
                                   items);
 }
 
+// Reads up to `wanted` objects, at a revision that only the log has.
+Task<Result<store::Page>> read_from_log(const Core* core, ListState* r, std::size_t wanted) {
+  // The memory budget of connections counts no more of a response than twice this.
+  constexpr std::size_t kMaxBytesWhileLow = 2U << 20U;
+  const Mutex::Lock lock = co_await core->reading_log.lock();
+  const std::size_t chunk = store::log_read_limit(wanted);
+  auto page = co_await core->store.range_at(r->range, chunk, r->out.revision);
+  if (MemoryMonitor::is_low()) r->max_bytes = std::min(r->max_bytes, kMaxBytesWhileLow);
+  co_return page;
+}
+
 // Like collect_matches(), at any retained revision. If the selector needs it, the objects are
 // converted first.
 Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
@@ -340,11 +351,10 @@ Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
   const Revision at = r->out.revision = r->point.at != 0 ? r->point.at : core->store.revision();
   std::size_t bytes = 0;
   while (true) {
-    // Unlike current objects, these do not share the store's memory.
-    if (bytes > r->max_bytes && MemoryMonitor::is_low()) co_return low_memory_error();
+    const bool is_in_log = at < core->store.window();
     // What is in memory is taken at once, because it may expire during a webhook call.
-    const std::size_t chunk = at < core->store.window() ? store::log_read_limit(wanted) : 0;
-    SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(r->range, chunk, at));
+    auto read = is_in_log ? read_from_log(core, r, wanted) : core->store.range_at(r->range, 0, at);
+    SKIFF_CO_TRY(store::Page page, co_await std::move(read));
     const std::size_t work = converts ? 0 : selection_work(selection, page);
     if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(work);
     if (!page.items.empty()) r->range.begin = page.items.back()->key + '\0';
@@ -362,6 +372,9 @@ Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
         co_return page.more || i + 1 < page.items.size();
       }
     }
+    if (r->limit != 0 && bytes > r->max_bytes) co_return page.more;
+    // Unlike current objects, these do not share the store's memory.
+    if (is_in_log && bytes > r->max_bytes && MemoryMonitor::is_low()) co_return low_memory_error();
     if (!page.more || page.items.empty()) co_return false;
   }
 }

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
+#include "skiff/controlplane/registry/stored_items.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -225,6 +226,14 @@ bool sends_initial_events(const ListOptions& options, Revision requested) {
 Revision watch_revision(const ListOptions& options) {
   const Result<Revision> requested = parse_revision(options.resource_version);
   return requested && !sends_initial_events(options, *requested) ? *requested : 0;
+}
+
+std::optional<store::Range> initial_range(const Target& target, const ListOptions& options) {
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  if (!requested || !sends_initial_events(options, *requested)) return std::nullopt;
+  const auto selection = Selection::make(*target.resource, "", options.field_selector);
+  if (!selection) return std::nullopt;
+  return selection->range(*target.resource, target.ns);
 }
 
 Error watch_expired(Revision requested, Revision oldest) {

@@ -18,6 +18,8 @@ constexpr std::size_t kLargeBytes = 32 * 1024;
 // Authenticated connections have this long to send or read before they can be evicted.
 constexpr Duration kEvictionGrace = 2s;
 constexpr Duration kSearchInterval = 100ms;
+// A response of this size may keep many more bytes of deleted objects in memory than it is charged.
+constexpr std::size_t kMinRetainingBytes = 256 * 1024;
 
 }  // namespace
 
@@ -72,6 +74,25 @@ void MemoryBudget::shed_connections(TimePoint now) {
         [&]() SKIFF_REQUIRES(budgets_mutex) { return open_.total() <= target; });
 }
 
+void MemoryBudget::evict_slow_readers(TimePoint now) {
+  if (now >= last_slow_search_ && now < last_slow_search_ + 1s) return;
+  last_slow_search_ = now;
+  if (!MemoryMonitor::is_low()) return;
+  for (auto next = accounts_.begin(); next != accounts_.end();) {
+    MemoryAccount& account = **next++;
+    if (account.retaining_since_ && now - *account.retaining_since_ >= kMaxReadTimeWhileLow)
+      close(account);
+  }
+}
+
+void MemoryBudget::close(MemoryAccount& account) {
+  accounts_.erase(account.position_);
+  open_.replace(account.use_, {});
+  evicted_.replace({}, account.use_);
+  account.evicted_ = true;
+  account.close_();
+}
+
 // Ranking by size alone would let many idle connections displace a client in its TLS handshake;
 // ranking by age alone would let a few large ones do so.
 void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
@@ -93,11 +114,7 @@ void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
   std::ranges::stable_sort(ranked, std::greater<>(), [](const auto& r) { return r.first; });
   for (const auto& [rank, account] : ranked) {
     if (done()) break;
-    accounts_.erase(account->position_);
-    open_.replace(account->use_, {});
-    evicted_.replace({}, account->use_);
-    account->evicted_ = true;
-    account->close_();
+    close(*account);
   }
 }
 
@@ -153,11 +170,15 @@ void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
   (evicted_ ? budget.evicted_ : budget.open_).replace(before, after);
   use_.replace(before, after);
   if (tenant_) (*tenant_)->second.bytes += after.total() - before.total();
-  if (use_.buffers < kLargeBytes) {
-    holding_since_.reset();
-  } else if (!holding_since_) {
-    holding_since_ = clock_.now();
-  }
+  const auto track = [this](std::optional<TimePoint>& since, std::size_t min_bytes) {
+    if (use_.buffers < min_bytes) {
+      since.reset();
+    } else if (!since) {
+      since = clock_.now();
+    }
+  };
+  track(holding_since_, kLargeBytes);
+  track(retaining_since_, kMinRetainingBytes);
   if (after.total() > before.total() && budget.charged(budget.open_) > budget.limit()) {
     budget.enforce(clock_.now());
   }
@@ -166,6 +187,7 @@ void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
 std::optional<Rejection> MemoryAccount::check(const Request& request,
                                               Authentication authentication) const {
   const ThreadLock lock(budgets_mutex);
+  if (is_authenticated()) budget_->evict_slow_readers(clock_.now());
   const std::size_t limit = budget_->limit();
   const std::size_t used = budget_->charged(budget_->open_) + budget_->evicted_.total();
   bool refused = evicted_;

@@ -63,6 +63,9 @@ class MemoryBudget {
   // Closes connections older than `min_age` in the order of size times age, until `done()`.
   void evict(TimePoint now, bool count_base, Duration min_age, const std::function<bool()>& done)
       SKIFF_REQUIRES(budgets_mutex);
+  // If memory is low, closes the connections that exceed kMaxReadTimeWhileLow.
+  void evict_slow_readers(TimePoint now) SKIFF_REQUIRES(budgets_mutex);
+  void close(MemoryAccount& account) SKIFF_REQUIRES(budgets_mutex);
 
   const std::size_t max_limit_;
   const bool anonymous_;
@@ -71,6 +74,7 @@ class MemoryBudget {
   MemoryUse evicted_ SKIFF_GUARDED_BY(budgets_mutex);
   std::list<MemoryAccount*> accounts_ SKIFF_GUARDED_BY(budgets_mutex);  // of open connections
   TimePoint last_search_ SKIFF_GUARDED_BY(budgets_mutex){};
+  TimePoint last_slow_search_ SKIFF_GUARDED_BY(budgets_mutex){};
   Tenants tenants_ SKIFF_GUARDED_BY(budgets_mutex);
 };
 
@@ -111,7 +115,8 @@ class MemoryAccount {
   std::list<MemoryAccount*>::iterator position_;  // in budget_->accounts_, unless evicted
   std::optional<MemoryBudget::Tenants::iterator> tenant_;
   std::atomic<TimePoint> last_progress_;
-  std::optional<TimePoint> holding_since_;  // while its buffers are large
+  std::optional<TimePoint> holding_since_;    // while its buffers are large
+  std::optional<TimePoint> retaining_since_;  // while they may be part of a much larger response
   MemoryUse use_;
   bool evicted_ SKIFF_GUARDED_BY(budgets_mutex) = false;
 };
