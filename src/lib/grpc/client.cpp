@@ -100,8 +100,10 @@ class ClientCall final : public Stream {
 Task<Result<std::unique_ptr<Stream>>> begin(asio::generic::stream_protocol::socket socket,
                                             http::ClientRequest header, std::string request,
                                             std::size_t max_response = kMaxMessage) {
+  const std::size_t max_header = std::min(max_response, http::ClientOptions().max_header_bytes);
   SKIFF_CO_TRY(auto stream,
-               http::begin_h2c_request(socket.get_executor(), UniqueFd(socket.release()), header));
+               http::begin_h2c_request(socket.get_executor(), UniqueFd(socket.release()), header,
+                                       max_header));
   // If the server stops reading, next() reports its status or the loss of the connection.
   if (co_await stream->write(frame_message(request))) (void)co_await stream->finish();
   co_return std::unique_ptr<Stream>(std::make_unique<ClientCall>(std::move(stream), max_response));
@@ -157,12 +159,13 @@ Task<bool> is_listening(Env env, std::string socket) {
 }
 
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
-                                        std::string method, std::string request) {
+                                        std::string method, std::string request,
+                                        std::size_t max_response) {
   // A call takes several small writes, which Nagle's algorithm would delay.
   boost::system::error_code ignored;
   socket.set_option(asio::ip::tcp::no_delay(true), ignored);
   SKIFF_CO_TRY(const auto call, co_await begin(std::move(socket), request_header(method, headers),
-                                               std::move(request)));
+                                               std::move(request), max_response));
   co_return co_await unary_response(call.get());
 }
 

@@ -18,9 +18,9 @@ Result<std::optional<std::string>> take_message(std::string& input, std::size_t 
     size = size << 8U | static_cast<unsigned char>(input[i]);
   }
   if (input[0] != '\0' || size > limit) {
-    return Error{Code::bad_request,
-                 input[0] != '\0' ? "unexpected compressed message"
-                                  : fmt::format("a message is longer than {} MiB", limit >> 20U)};
+    return Error{Code::bad_request, input[0] != '\0'
+                                        ? "unexpected compressed message"
+                                        : fmt::format("a message is longer than {} bytes", limit)};
   }
   if (input.size() - kLengthPrefixBytes < size) return std::optional<std::string>();
   std::string message = input.substr(kLengthPrefixBytes, size);

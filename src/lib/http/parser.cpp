@@ -155,7 +155,8 @@ class RequestMessage final : public BeastParser<true> {
 
 class ResponseMessage final : public BeastParser<false> {
  public:
-  ResponseMessage(std::size_t max_header_bytes, bool no_body) {
+  ResponseMessage(std::size_t max_header_bytes, bool no_body)
+      : max_fields_(std::max(kMinFields, max_header_bytes / sizeof(Headers::Field))) {
     eager(true);
     skip(no_body);
     header_limit(static_cast<std::uint32_t>(max_header_bytes));
@@ -166,14 +167,21 @@ class ResponseMessage final : public BeastParser<false> {
   std::string body;
 
  private:
+  // A short field takes many times more memory than its bytes.
+  static constexpr std::size_t kMinFields = 256;
+  std::size_t max_fields_, fields_ = 0;
+
   void on_response_impl(int status, string_view /*reason*/, int /*version*/,
                         ErrorCode& /*ec*/) override {
     code = status;
     headers.reserve(8);
   }
   void on_field_impl(beast::field /*field*/, string_view name, string_view value,
-                     ErrorCode& /*ec*/) override {
-    if (!header_complete_) {
+                     ErrorCode& ec) override {
+    if (header_complete_) return;
+    if (++fields_ > max_fields_) {
+      ec = beast::make_error_code(beast::error::header_limit);
+    } else {
       headers.add(std::string(std_view(name)), std::string(std_view(value)));
     }
   }
@@ -387,6 +395,7 @@ ParseStep ResponseParser::Impl::put(std::string_view input) {
   if (too_short(m, input)) return {0, ParseStatus::need_more};
   ErrorCode ec;
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
+  if (ec == beast::error::header_limit) return fail_as_too_large();
   if (ec && ec != beast::error::need_more) {
     error_message = "the response is not HTTP: " + ec.message();
     return {used, ParseStatus::failed};

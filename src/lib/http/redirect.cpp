@@ -16,6 +16,9 @@ std::string resolve_location(const Url& from, std::string location) {
     if (location.starts_with('?')) location = path + location;
     if (!location.starts_with('/')) {
       const std::size_t query = std::min(location.find('?'), location.size());
+      // Each redirect could add to the path, whose components take much memory.
+      constexpr std::size_t kMaxPathBytes = 8192;
+      if (path.size() + query > kMaxPathBytes) return "";
       const auto resolved = std::filesystem::path(path).parent_path() / location.substr(0, query);
       location = resolved.lexically_normal().string() + location.substr(query);
     }

@@ -33,7 +33,8 @@ http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
   options.max_idle_per_host = 0;
-  options.connect_timeout = 24h;  // each probe and hook has its own timeout
+  options.max_header_bytes = 64 * 1024;  // thousands of probes may wait for their bodies
+  options.connect_timeout = 24h;         // each probe and hook has its own timeout
   options.user_agent.clear();
   return options;
 }

@@ -39,7 +39,8 @@ struct CallHeaders {
 // Like call(), on a connected socket, which is closed afterwards. There is no timeout: the caller
 // cancels the task.
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
-                                        std::string method, std::string request);
+                                        std::string method, std::string request,
+                                        std::size_t max_response);
 
 // A server-streaming call.
 class Stream {

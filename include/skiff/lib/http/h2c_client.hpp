@@ -32,6 +32,7 @@ class H2cClient {
 // The stream owns the socket and uses it only while one of its methods is awaited, which one task
 // at a time may do. There is no timeout. Fails with Code::bad_request if the URL is invalid.
 Result<std::unique_ptr<RequestStream>> begin_h2c_request(const Executor& executor, UniqueFd socket,
-                                                         const ClientRequest& request);
+                                                         const ClientRequest& request,
+                                                         std::size_t max_header_bytes);
 
 }  // namespace skiff::http

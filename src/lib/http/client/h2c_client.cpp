@@ -357,8 +357,8 @@ class Call : public RequestStream {
 
 // A connection for a single request, which therefore needs no task of its own.
 struct DedicatedConnection {
-  DedicatedConnection(const Executor& executor, int fd)
-      : connection(executor, options, fd, scratch) {}
+  DedicatedConnection(const Executor& executor, int fd, std::size_t max_header_bytes)
+      : options{.max_header_bytes = max_header_bytes}, connection(executor, options, fd, scratch) {}
   ClientOptions options;
   Scratch scratch;
   H2cConnection connection;
@@ -461,9 +461,11 @@ Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest requ
 }
 
 Result<std::unique_ptr<RequestStream>> begin_h2c_request(const Executor& executor, UniqueFd socket,
-                                                         const ClientRequest& request) {
+                                                         const ClientRequest& request,
+                                                         std::size_t max_header_bytes) {
   SKIFF_TRY(const Url url, Url::parse(request.url));
-  const auto owner = std::make_shared<DedicatedConnection>(executor, socket.release());
+  const auto owner =
+      std::make_shared<DedicatedConnection>(executor, socket.release(), max_header_bytes);
   std::shared_ptr<H2cConnection> connection(owner, &owner->connection);
   return std::unique_ptr<RequestStream>(std::make_unique<DedicatedCall>(
       executor, std::move(connection), request_fields(url, request, std::nullopt), false));

@@ -217,7 +217,11 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
         out.reserve(static_cast<std::size_t>(n));
         const bool more =
             formatter.feed(std::string_view(buffer).substr(0, static_cast<std::size_t>(n)), out);
-        if (!out.empty() && !co_await write(std::move(out))) co_return Result<void>();
+        if (out.empty()) {
+          co_await yield();  // `since` can skip all of a log
+        } else if (!co_await write(std::move(out))) {
+          co_return Result<void>();
+        }
         if (!more) co_return Result<void>();
         continue;
       }

@@ -170,9 +170,9 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   grpc::CallHeaders headers;
   headers.authority = join_host_port(host, port);
   headers.user_agent = "kube-probe/" + api::release().text();
-  const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers),
-                                                     "/grpc.health.v1.Health/Check",
-                                                     grpc::encode(grpc::StringValue{service}));
+  const auto response = co_await grpc::call_over_tcp(
+      std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
+      grpc::encode(grpc::StringValue{service}), kMaxProbeOutput);
   if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
   co_return check_serving(*response);
 }
