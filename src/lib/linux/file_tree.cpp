@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -199,7 +200,7 @@ class TreeRemoval {
     if (!walk.is_at_max_depth()) return true;
     has_left_entries_ = true;
     for (;;) {
-      const std::string moved = "deep-" + std::to_string(names_tried_++);
+      const std::string moved = fmt::format("deep-{}", names_tried_++);
       const int result = ::renameat(directory, name, walk.top(), moved.c_str());
       if (result != 0 && (errno == ENOTEMPTY || errno == EEXIST || errno == ENOTDIR)) continue;
       record_change(result);

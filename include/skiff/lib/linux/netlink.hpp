@@ -110,6 +110,10 @@ class Socket {
   // Sends `request` (whole messages, one datagram) and collects the replies. An Error means that
   // the exchange itself failed; kernel errors are part of the reply.
   virtual Result<Reply> exchange(ByteView request, Until until) = 0;
+  // For a dump that may not fit in memory: passes the messages to `visit`, which must not use this
+  // socket. The default implementation collects them first.
+  using Visit = std::function<void(const Message&)>;
+  virtual Result<Reply> dump(ByteView request, const Visit& visit);
 };
 
 enum class Protocol : std::uint8_t { route, netfilter, generic };
@@ -263,15 +267,16 @@ struct Flow {
 // Connection tracking of one network namespace.
 class Conntrack {
  public:
-  explicit Conntrack(std::unique_ptr<Socket> socket) : socket_(std::move(socket)) {}
   static Result<Conntrack> open();
-  // Calls `visit` for every flow of `protocol`.
+  // Calls `visit` for every flow of `protocol`. It may remove flows.
   Result<void> for_each(bool v6, std::uint8_t protocol,
                         const std::function<void(const Flow&)>& visit);
   Result<void> remove(const Flow& flow);  // not_found when it is gone already
 
  private:
-  std::unique_ptr<Socket> socket_;
+  Conntrack() = default;
+
+  std::unique_ptr<Socket> listing_, removing_;
 };
 
 }  // namespace skiff::netlink

@@ -52,8 +52,10 @@ void write_tuple(Writer& w, std::uint16_t type, const FlowTuple& tuple, std::uin
 }  // namespace
 
 Result<Conntrack> Conntrack::open() {
-  SKIFF_TRY(auto socket, open_socket(Protocol::netfilter));
-  return Conntrack(std::move(socket));
+  Conntrack out;
+  SKIFF_TRY(out.listing_, open_socket(Protocol::netfilter));
+  SKIFF_TRY(out.removing_, open_socket(Protocol::netfilter));
+  return out;
 }
 
 Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
@@ -61,14 +63,17 @@ Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
   Writer w;
   w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_GET), NLM_F_DUMP);
   w.header(conntrack_header(v6));
-  SKIFF_TRY(const Reply reply, send_message(*socket_, w, Until::done, "failed to list flows"));
-  for (const auto& m : reply.messages) {
+  w.end_message();
+  const Result<Reply> reply = listing_->dump(w.bytes(), [&](const Message& m) {
     const auto attributes = nft::Attributes::of_message(m.payload);
     const nft::Attributes original = attributes.nested(CTA_TUPLE_ORIG);
-    if (original.nested(CTA_TUPLE_PROTO).number(CTA_PROTO_NUM) != protocol) continue;
+    if (original.nested(CTA_TUPLE_PROTO).number(CTA_PROTO_NUM) != protocol) return;
     visit(
         {protocol, parse_tuple(original, v6), parse_tuple(attributes.nested(CTA_TUPLE_REPLY), v6)});
-  }
+  });
+  constexpr std::string_view kWhat = "failed to list flows";
+  if (!reply) return annotate(reply.error(), kWhat);
+  if (!reply->rejections.empty()) return kernel_error(reply->rejections.front(), kWhat);
   return {};
 }
 
@@ -77,7 +82,7 @@ Result<void> Conntrack::remove(const Flow& flow) {
   w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_DELETE), NLM_F_ACK);
   w.header(conntrack_header(flow.original.source.v6));
   write_tuple(w, CTA_TUPLE_ORIG, flow.original, flow.protocol);
-  SKIFF_CHECK(send_message(*socket_, w, Until::ack, "failed to delete a flow"));
+  SKIFF_CHECK(send_message(*removing_, w, Until::ack, "failed to delete a flow"));
   return {};
 }
 

@@ -131,6 +131,14 @@ class KernelSocket final : public Socket {
   explicit KernelSocket(int fd) noexcept : fd_(fd) {}
 
   Result<Reply> exchange(ByteView request, Until until) override {
+    return exchange(request, until, nullptr);
+  }
+  Result<Reply> dump(ByteView request, const Visit& visit) override {
+    return exchange(request, Until::done, visit);
+  }
+
+ private:
+  Result<Reply> exchange(ByteView request, Until until, const Visit& visit) {
     drain();
     SKIFF_CHECK(send(request));
     nlmsghdr first{};
@@ -148,11 +156,11 @@ class KernelSocket final : public Socket {
         return errno_error(errno, "failed to read from netlink");
       }
       ended = parse({buffer.data(), static_cast<std::size_t>(n)}, first.nlmsg_seq, until, reply);
+      if (visit) std::ranges::for_each(std::exchange(reply.messages, {}), std::cref(visit));
     }
     return reply;
   }
 
- private:
   // Discards late replies to a previous, failed request.
   void drain() {
     while (::recv(fd_.get(), nullptr, 0, MSG_DONTWAIT | MSG_TRUNC) > 0) {
@@ -216,6 +224,12 @@ class KernelSocket final : public Socket {
 };
 
 }  // namespace
+
+Result<Reply> Socket::dump(ByteView request, const Visit& visit) {
+  SKIFF_TRY(Reply reply, exchange(request, Until::done));
+  std::ranges::for_each(std::exchange(reply.messages, {}), std::cref(visit));
+  return reply;
+}
 
 Error kernel_error(const KernelError& rejection, std::string_view what) {
   Error e = errno_error(rejection.number, what);

@@ -43,15 +43,16 @@ Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed) {
   SKIFF_TRY(const auto local_addresses, netlink::local_addresses());
   const StaleFlows stale(changed, local_addresses);
-  std::vector<netlink::Flow> found;
-  SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
-                                 [&](const netlink::Flow& flow) {
-                                   if (stale.contains(flow)) found.push_back(flow);
-                                 }));
-  for (const auto& flow : found) {
-    SKIFF_CHECK(ignore_error(Code::not_found, conntrack.remove(flow)));
-  }
-  return found.size();
+  std::size_t count = 0;
+  Result<void> removed;
+  const auto remove_if_stale = [&](const netlink::Flow& flow) {
+    if (!removed || !stale.contains(flow)) return;
+    removed = ignore_error(Code::not_found, conntrack.remove(flow));
+    ++count;
+  };
+  SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp), remove_if_stale));
+  SKIFF_CHECK(removed);
+  return count;
 }
 
 namespace {
