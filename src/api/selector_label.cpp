@@ -144,6 +144,7 @@ class Parser {
     }
     std::sort(values.begin(), values.end());
     values.erase(std::unique(values.begin(), values.end()), values.end());
+    values.shrink_to_fit();
     return {};
   }
 

@@ -3,8 +3,9 @@ import contextlib
 
 import pytest
 
+from api import CONNECTION_ERRORS
 from common import wait_for
-from growth import Attacker
+from growth import MERGE, TABLE, Attacker
 from inflate import NAMESPACE
 from manifests import BUSYBOX, busybox_pod, demo_pod, manifest, owned_by, service
 from products import PRODUCTS, containers, keys
@@ -182,10 +183,10 @@ def test_stalled_responses_of_a_pod_are_not_all_buffered():
     assert check(attacker, send).peak_mib < 200
 
 
-def unread(attacker, stack, path):
+def unread(attacker, stack, path, headers=None):
     """Sends a request of the editor, whose response is not read before `stack` is closed."""
     connection = stack.enter_context(contextlib.closing(attacker.writer.connect()))
-    connection.request("GET", path, headers={"Authorization": "Bearer editor"})
+    connection.request("GET", path, headers={"Authorization": "Bearer editor", **(headers or {})})
     return connection
 
 
@@ -254,3 +255,118 @@ def test_a_secret_is_not_hashed_for_each_mention_in_a_chart():
         attacker.api.wait_list("event", lambda events: "ValuesTooLarge" in [event["reason"] for event in events])
 
     assert check(attacker, send).peak_mib < 150
+
+
+def test_a_precondition_is_not_copied_for_each_object_of_a_collection():
+    attacker = Attacker()
+
+    def send():
+        attacker.add_copies([manifest("ConfigMap", "c")], 300)
+        attacker.writer.expect(409, "DELETE", attacker.api.path("cm"), {"preconditions": {"uid": "a" * 3_000_000}})
+
+    check(attacker, send)
+
+
+def test_concurrent_lists_of_converted_objects_do_not_exhaust_the_memory():
+    attacker = Attacker()
+
+    def send():
+        event = manifest("Event", "e", involvedObject={"namespace": NAMESPACE}, message="x" * 1_000_000)
+        attacker.add_copies([event], 40)
+        assert not attacker.refusals
+        with contextlib.ExitStack() as stack:
+            path = f"/apis/events.k8s.io/v1/namespaces/{NAMESPACE}/events"
+            connections = [unread(attacker, stack, path) for _ in range(20)]
+            assert {connection.getresponse().status for connection in connections} <= {200, 429}
+
+    check(attacker, send)
+
+
+def test_watches_do_not_all_hold_a_copy_of_an_object_that_leaves_their_selection():
+    attacker = Attacker()
+
+    def read(response):
+        with contextlib.suppress(*CONNECTION_ERRORS):  # the memory budget may close it
+            response.readline()
+
+    def send():
+        large = manifest("ConfigMap", "c", metadata={"labels": {"a": "b"}}, data={"a": "x" * 1_000_000})
+        revision = attacker.writer.create(large)["metadata"]["resourceVersion"]
+        path = attacker.api.path("cm", watch="true", labelSelector="a=b", resourceVersion=revision)
+        with contextlib.ExitStack() as stack:
+            responses = [unread(attacker, stack, path, TABLE).getresponse() for _ in range(600)]
+            attacker.writer.patch("cm", "c", {"metadata": {"labels": None}})
+            for response in responses:
+                read(response)
+
+    assert check(attacker, send).peak_mib < 200
+
+
+def test_waiting_writes_do_not_exhaust_the_memory():
+    attacker = Attacker()
+    patch = '{"x":[' + ",".join(["[" * 20 + "]" * 20] * 380) + "]}"
+
+    def send():
+        attacker.add_copies([manifest("ConfigMap", "c", data=dict.fromkeys(keys(50_000), ""))], 1)
+        headers = {"Authorization": "Bearer editor", "Content-Type": MERGE}
+        with contextlib.ExitStack() as stack:
+            connections = [stack.enter_context(contextlib.closing(attacker.writer.connect())) for _ in range(1150)]
+            for connection in connections:
+                connection.request("PATCH", attacker.api.path("cm", "c", fieldValidation="Strict"), patch, headers)
+            connections[-1].getresponse()
+
+    check(attacker, send)
+
+
+def test_stalled_probes_do_not_hold_thousands_of_header_fields():
+    attacker = Attacker()
+    attacker.server.load(name=BUSYBOX)
+    respond = r"printf 'HTTP/1.1 200 OK\r\nContent-Length: 1\r\n'; yes a:$(printf '\r') | head -n 15000; printf '\r\n'; sleep 600"
+    probe = {"httpGet": {"port": 8080}, "timeoutSeconds": 600, "periodSeconds": 1}
+    container = {"env": [{"name": "R", "value": respond}], "readinessProbe": probe}
+    pod = busybox_pod("p", 'exec nc -ll -p 8080 -e sh -c "$R"', container, securityContext={"runAsUser": 1000})
+    attacker.add_copies([attacker.prepare(pod)], 1)
+    attacker.api.wait_list("event", lambda events: any("header" in event["message"] for event in events))
+
+
+def test_log_streams_do_not_each_keep_a_version_of_their_pod():
+    attacker = Attacker()
+
+    def send():
+        env = [{"name": key, "value": "x" * 100_000} for key in keys(10)]
+        attacker.add_copies([attacker.prepare(demo_pod("p", {"env": env}))], 1)
+        attacker.writer.wait_ready("p")
+        path = attacker.api.path("pod", "p", subresource="log", follow="true")
+        with contextlib.ExitStack() as stack:
+            for key in keys(150):
+                attacker.writer.patch("pod", "p", {"metadata": {"labels": {"a": key}}})
+                assert unread(attacker, stack, path).getresponse().status == 200
+
+    assert check(attacker, send).peak_mib < 150
+
+
+def test_a_watch_does_not_keep_a_selector_of_any_size():
+    attacker = Attacker()
+
+    def send():
+        repeated, distinct = (f"a in ({','.join(values)})" for values in ([""] * 50_000, keys(3000)))
+        attacker.writer.expect(400, "GET", attacker.api.path("cm", watch="true", labelSelector=distinct))
+        path = attacker.api.path("cm", watch="true", labelSelector=repeated).replace("%2C", ",")
+        with contextlib.ExitStack() as stack:
+            assert {unread(attacker, stack, path).getresponse().status for _ in range(200)} == {200}
+
+    assert check(attacker, send).peak_mib < 150
+
+
+def test_a_full_server_lists_converted_objects_in_shorter_pages():
+    attacker, large = Attacker(), {"annotations": {"a": "x" * 250_000}}
+    spec = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}, "maxReplicas": 2}
+    attacker.add_copies([manifest("HorizontalPodAutoscaler", "h", "autoscaling/v2", large, spec=spec)], 50)
+    attacker.add_copies([manifest("PodDisruptionBudget", "b", "policy/v1", large)], 3000)
+    path = f"/apis/autoscaling/v1/namespaces/{NAMESPACE}/horizontalpodautoscalers?limit=500&continue="
+    pages = [attacker.writer.expect(200, "GET", path)]
+    while token := pages[-1]["metadata"].get("continue"):
+        pages.append(attacker.writer.expect(200, "GET", path + token))
+    names = [one["metadata"]["name"] for page in pages for one in page["items"]]
+    assert len(pages) > 1 and len(names) == len(set(names)) == 50
+    assert pages[0]["metadata"]["remainingItemCount"] == 50 - len(pages[0]["items"])

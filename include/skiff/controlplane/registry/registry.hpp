@@ -164,6 +164,10 @@ struct WatchEvent {
   using Type = api::EventType;
   Type type = Type::added;
   ItemPtr item;  // in the served version
+  // Whether its batch has waited in the Pacer. `item` may then be a copy, which must not wait there
+  // again before the batch's first write, because all watches of an object would hold theirs at
+  // once.
+  bool is_paced = false;
 };
 
 // A filtered watch. Objects that start or stop matching a selector are reported as added or

@@ -15,11 +15,17 @@ Task<Result<Value>> convert_custom(Admission* webhooks, api::ResourcePtr to, Val
 
 class ConversionCache;
 
+struct ConversionProgress {
+  std::size_t items = 0;         // converted, from the first on; at least one if there is any
+  std::size_t copied_bytes = 0;  // of those that no longer share the store's memory
+};
+
 // Each may be null.
 struct ConversionContext {
   Admission* webhooks = nullptr;
   Pacer* pacer = nullptr;
   ConversionCache* cache = nullptr;
+  ConversionProgress* progress = nullptr;  // allows ending early if memory is short
 };
 
 // Replaces stored items of any kind with what `served` shows. A custom object is pruned and

@@ -319,6 +319,7 @@ Task<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
   std::vector<BoundPolicy> matching = matching_bindings(*request, mutating);
   std::vector<BoundPolicy> out;
   for (BoundPolicy& bound : matching) {
+    bool fails_closed = bound.policy->fails_closed;
     if (bound.configuration_error.empty()) {
       const auto params = co_await parameters(&bound, request);
       if (params) {
@@ -326,8 +327,10 @@ Task<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
         continue;
       }
       bound.configuration_error = kBindingError + params.error().message;
+      // A user can cause a lack of memory, which upstream does not know as a failure.
+      fails_closed = fails_closed || params.error().code == Code::too_many_requests;
     }
-    if (bound.policy->fails_closed) out.push_back(std::move(bound));
+    if (fails_closed) out.push_back(std::move(bound));
   }
   co_return out;
 }

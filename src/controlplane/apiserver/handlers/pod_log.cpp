@@ -71,9 +71,8 @@ Task<Result<void>> PodLogHandler::serve_websocket(Context* c, http::ResponseStre
 
 Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   const http::Query& q = c->request.query;
-  SKIFF_CO_TRY(const registry::ItemPtr item,
-               registry_.get({c->resource, c->info.ns, c->info.name, ""}));
-  const api::Ptr<api::corev1::Pod> pod(registry::object_of(item));
+  SKIFF_CO_TRY(registry::ItemPtr item, registry_.get({c->resource, c->info.ns, c->info.name, ""}));
+  api::Ptr<api::corev1::Pod> pod(registry::object_of(std::exchange(item, nullptr)));
   SKIFF_CO_TRY(const std::string container, choose_container(*pod, q.get("container")));
   SKIFF_CO_CHECK(check_parameters(q, c->info.name));
   if (pod->spec().node_name().empty()) {
@@ -85,6 +84,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, http::is_on(q, "insecureSkipTLSVerifyBackend")
                                                           ? kubelets_.unverified_for_pod(*pod)
                                                           : kubelets_.for_pod(*pod));
+  pod = {};  // each stream would keep another version of it in memory
   const std::string& base = kubelet.url;
   http::Query forwarded;
   for (const std::string_view name : kParameters) {

@@ -132,9 +132,11 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
   const auto seat = co_await acquire_seat(&flow_control_, &c);
   c.waited = env_.clock->now() - queued;
   if (c.audit) c.audit->set_queue_time(c.waited);
-  if (!seat) {
+  const auto counted =
+      seat ? tenant_requests_.admit(c.user->name, TenantRequests::Kind::ordinary) : seat.error();
+  if (!counted) {
     metrics_.record_termination(429);
-    co_return co_await reject(std::move(context), exchange, seat.error());
+    co_return co_await reject(std::move(context), exchange, counted.error());
   }
   Result<http::Response> result = Error{};
   if (may_call_conversion_webhook(c)) {
@@ -178,14 +180,18 @@ Task<Result<http::Response>> Router::serve_resource(Context* c) {
 
 Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange* exchange) {
   const InFlightGuard counted = metrics_.record_long_running();
+  // A watch holds a seat only during initialization, and the others hold none.
+  Result<FlowControl::Seat> seat = FlowControl::Seat();
+  if (c->info.verb == "watch") seat = co_await acquire_seat(&flow_control_, c.get());
+  using Kind = TenantRequests::Kind;
+  const Kind kind = c->info.subresource == "proxy" ? Kind::proxy : Kind::stream;
+  const auto lease = seat ? tenant_requests_.admit(c->user->name, kind) : seat.error();
+  if (!lease) {
+    metrics_.record_termination(429);
+    co_return co_await reject(std::move(c), exchange, lease.error());
+  }
   Result<void> done;
   if (c->info.verb == "watch") {
-    // A watch holds a seat only during initialization.
-    auto seat = co_await acquire_seat(&flow_control_, c.get());
-    if (!seat) {
-      metrics_.record_termination(429);
-      co_return co_await reject(std::move(c), exchange, seat.error());
-    }
     const auto session = co_await handlers_.watch.begin(c.get(), exchange);
     *seat = FlowControl::Seat();
     if (session) {

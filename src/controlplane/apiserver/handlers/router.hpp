@@ -13,6 +13,7 @@
 #include "proxy/proxy.hpp"
 #include "request/context.hpp"
 #include "request/metrics.hpp"
+#include "request/tenant_requests.hpp"
 
 namespace skiff::apiserver {
 
@@ -61,6 +62,7 @@ class Router {
   RequestMetrics& metrics_;
   Handlers& handlers_;
   Duration request_timeout_;
+  TenantRequests tenant_requests_;
   std::vector<std::pair<std::string, http::Handler*>> mounts_;  // by path prefix
 };
 

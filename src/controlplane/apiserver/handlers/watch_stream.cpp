@@ -275,7 +275,7 @@ class WatchSession {
       std::size_t bytes = 0, work = 0;
       std::optional<TimePoint> first_part_sent;
       for (WatchEvent& e : *events) {
-        work += encoding_work(e);
+        if (!e.is_paced || first_part_sent) work += encoding_work(e);
         if (work >= Pacer::kMinWork) {
           unsent_ = true;
           co_await pacer_.take_turn(std::exchange(work, 0));

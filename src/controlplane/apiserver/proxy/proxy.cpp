@@ -174,6 +174,7 @@ http::Client& ProxyHandler::pod_client() {
     http::ClientOptions options;
     options.tls.insecure_skip_verify = true;
     options.max_idle_per_host = 0;
+    options.max_header_bytes = 64 * 1024;  // see TenantRequests
     pod_client_ = std::make_unique<http::Client>(env_, std::move(options));
   }
   return *pod_client_;

@@ -263,6 +263,12 @@ Result<ListState> begin_list(const Core& core, const Target& target, const ListO
                    std::move(range), std::move(prefix),    clamp_size(options.limit)};
 }
 
+void end_page_after(ListState& r, std::size_t kept) {
+  if (r.remaining_keys > 0 || r.point.at == 0)
+    r.remaining_keys += r.out.items.size() - kept;  // otherwise the store has not counted
+  r.out.items.resize(kept);
+}
+
 // Returns true if it removed objects.
 bool shorten_page(ListState& r) {
   if (r.limit == 0) return false;
@@ -270,11 +276,9 @@ bool shorten_page(ListState& r) {
   std::size_t kept = 0;
   for (std::size_t bytes = 0; kept < items.size() && bytes <= r.max_bytes; ++kept)
     bytes += items[kept]->value.size();
-  const std::size_t removed = items.size() - kept;
-  if (r.remaining_keys > 0 || r.point.at == 0)
-    r.remaining_keys += removed;  // otherwise the store has not counted
-  items.resize(kept);
-  return removed > 0;
+  if (kept == items.size()) return false;
+  end_page_after(r, kept);
+  return true;
 }
 
 // The number of objects after the page, or a negative one if the revision is only on disk.
@@ -322,22 +326,42 @@ Result<bool> collect_matches(const Core& core, ListState& r) {
   return true;
 }
 
-Task<Result<void>> convert_listed(const Core* core, const ListState* r, std::span<ItemPtr> items) {
+Task<Result<ConversionProgress>> convert_listed(const Core* core, const ListState* r,
+                                                std::span<ItemPtr> items) {
   if (r->point.exact_match) {
     for (const ItemPtr& item : items) SKIFF_CO_CHECK(check_version_exists(*r->served, *item));
   }
-  co_return co_await from_storage({core->admission, &core->pacer, &core->converted}, r->served,
-                                  items);
+  ConversionProgress progress;
+  const ConversionContext context{core->admission, &core->pacer, &core->converted, &progress};
+  SKIFF_CO_CHECK(co_await from_storage(context, r->served, items));
+  co_return progress;
+}
+
+// Returns true if it removed objects.
+Task<Result<bool>> convert_page(const Core* core, ListState* r) {
+  const bool shortened = shorten_page(*r);
+  SKIFF_CO_TRY(const auto converted, co_await convert_listed(core, r, r->out.items));
+  if (converted.items == r->out.items.size()) co_return shortened;
+  if (r->limit == 0) co_return low_memory_error();
+  end_page_after(*r, converted.items);
+  co_return true;
+}
+
+// For lists of objects that do not share the store's memory. Returns whether memory is low.
+bool shorten_pages_if_low(ListState& r) {
+  // The memory budget of connections counts no more of a response than twice this.
+  constexpr std::size_t kMaxBytesWhileLow = 2U << 20U;
+  const bool is_low = MemoryMonitor::is_low();
+  if (is_low) r.max_bytes = std::min(r.max_bytes, kMaxBytesWhileLow);
+  return is_low;
 }
 
 // Reads up to `wanted` objects, at a revision that only the log has.
 Task<Result<store::Page>> read_from_log(const Core* core, ListState* r, std::size_t wanted) {
-  // The memory budget of connections counts no more of a response than twice this.
-  constexpr std::size_t kMaxBytesWhileLow = 2U << 20U;
   const Mutex::Lock lock = co_await core->reading_log.lock();
   const std::size_t chunk = store::log_read_limit(wanted);
   auto page = co_await core->store.range_at(r->range, chunk, r->out.revision);
-  if (MemoryMonitor::is_low()) r->max_bytes = std::min(r->max_bytes, kMaxBytesWhileLow);
+  shorten_pages_if_low(*r);
   co_return page;
 }
 
@@ -349,7 +373,7 @@ Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
   const bool converts = selection.needs_conversion(*r->served);
   const std::size_t wanted = r->limit != 0 && selection.everything() ? r->limit : kScanChunk;
   const Revision at = r->out.revision = r->point.at != 0 ? r->point.at : core->store.revision();
-  std::size_t bytes = 0;
+  std::size_t bytes = 0, copied_bytes = 0;
   while (true) {
     const bool is_in_log = at < core->store.window();
     // What is in memory is taken at once, because it may expire during a webhook call.
@@ -358,11 +382,17 @@ Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
     const std::size_t work = converts ? 0 : selection_work(selection, page);
     if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(work);
     if (!page.items.empty()) r->range.begin = page.items.back()->key + '\0';
-    for (std::size_t i = 0; i < page.items.size(); ++i) {
-      if (converts && i % kConvertedAtOnce == 0) {
+    for (std::size_t i = 0, converted_until = 0; i < page.items.size(); ++i) {
+      if (converts && i == converted_until) {
         const std::span next(&page.items[i], std::min(kConvertedAtOnce, page.items.size() - i));
         if (i > 0) co_await yield();
-        SKIFF_CO_CHECK(co_await convert_listed(core, r, next));
+        if (copied_bytes > 0 && shorten_pages_if_low(*r) && bytes > r->max_bytes) {
+          if (r->limit != 0) co_return true;
+          co_return low_memory_error();
+        }
+        SKIFF_CO_TRY(const auto converted, co_await convert_listed(core, r, next));
+        converted_until += converted.items;
+        copied_bytes += converted.copied_bytes;
       }
       const ItemPtr item = std::move(page.items[i]);
       if (!selection.matches(*item)) continue;
@@ -477,9 +507,11 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
     const auto read = co_await replace_summaries(core, target.resource.get(), detail, &r);
     if (!read) more = read.error();
   }
-  SKIFF_CO_TRY(Listing listing, finish_list(*core, r, more));
-  SKIFF_CO_CHECK(co_await convert_listed(core, &r, listing.items));
-  co_return listing;
+  if (more) {
+    SKIFF_CO_TRY(const bool shortened, co_await convert_page(core, &r));
+    more = *more || shortened;
+  }
+  co_return finish_list(*core, r, more);
 }
 
 bool needs_catch_up(const Core& core, std::string_view resource_version) {

@@ -259,6 +259,12 @@ store::Range Selection::range(const api::Resource& served, std::string_view ns) 
   return keys::range(served, wanted_ns);
 }
 
+std::size_t Selection::label_values() const {
+  std::size_t count = 0;
+  for (const auto& requirement : labels_.requirements()) count += requirement.values.size();
+  return count;
+}
+
 std::optional<std::pair<std::string, std::string>> Selection::attribute() const {
   if (!node_) return std::nullopt;
   return std::pair(std::string(kNodeName), *node_);

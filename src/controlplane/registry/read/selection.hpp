@@ -21,6 +21,7 @@ class Selection {
 
   bool everything() const noexcept { return labels_.empty() && fields_.empty(); }
   bool matches(const store::Item& item) const;
+  std::size_t label_values() const;  // of all requirements
   // Whether matches() needs the result of from_storage(): a webhook may change labels, and
   // conversion or defaults may change the selectable fields of a CRD.
   bool needs_conversion(const api::Resource& served) const;

@@ -33,6 +33,8 @@ void add_required_fields(const api::Type& type, api::Value& doc) {
   api::add_null_fields(doc);
 }
 
+// Each takes many times more memory than its text, for as long as the watch lasts.
+constexpr std::size_t kMaxSelectorValues = 2000;
 constexpr std::size_t kInitialChunk = 500;
 constexpr std::size_t kMaxBatchWork = 512 * 1024;
 constexpr std::string_view kInitialEventsEnd = "k8s.io/initial-events-end";
@@ -67,6 +69,7 @@ class SelectingWatcher final : public Watcher {
       } else {
         take_pending(count, out);
       }
+      for (WatchEvent& event : out) event.is_paced = work >= Pacer::kMinWork;
     }
     co_return out;
   }
@@ -245,6 +248,10 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   const api::Resource& served = *target.resource;
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
+  if (selection.label_values() > kMaxSelectorValues) {
+    return bad_request(
+        fmt::format("the label selector of a watch has more than {} values", kMaxSelectorValues));
+  }
   SKIFF_CHECK(check_options(options));
   SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
   const bool list_first = sends_initial_events(options, requested);

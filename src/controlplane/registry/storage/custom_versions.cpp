@@ -5,7 +5,9 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/pacer.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "storage/conversion.hpp"
 #include "storage/corrupt_record.hpp"
@@ -81,6 +83,12 @@ Task<Result<void>> convert_in_one_review(ConversionContext context, api::Resourc
     if (context.cache) context.cache->add(*served, *items[i]);
   }
   co_return Result<void>();
+}
+
+// Converted objects do not share the store's memory, but the memory budget of connections counts
+// only 4 MiB of a list.
+bool are_too_many_copies(std::size_t bytes) {
+  return bytes > (4U << 20U) && MemoryMonitor::is_low();
 }
 
 }  // namespace
@@ -168,9 +176,18 @@ Task<Result<void>> from_storage(ConversionContext context, api::ResourcePtr serv
                                 std::span<ItemPtr> items) {
   std::vector<ItemPtr*> review;
   std::size_t work = 0, review_bytes = 0;
+  ConversionProgress unused;
+  ConversionProgress& progress = context.progress ? *context.progress : unused;
   for (ItemPtr& item : items) {
     if (context.pacer && (work += conversion_work(*served, *item)) >= Pacer::kMinWork)
       co_await context.pacer->take_turn(std::exchange(work, 0));
+    if (context.progress && are_too_many_copies(progress.copied_bytes)) break;
+    const store::Item* const stored = item.get();
+    const ScopeExit count([&] {
+      const bool is_copy = item.get() != stored || (!review.empty() && review.back() == &item);
+      ++progress.items;
+      if (is_copy) progress.copied_bytes += item->value.size();
+    });
     if (!served->custom) {
       item = checked_item(*served, item);
       continue;

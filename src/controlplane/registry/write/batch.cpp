@@ -55,6 +55,8 @@ Task<void> write_in_order(Batch* batch, WriteSequence sequence) {
     try {
       batch->results[i] = co_await write_one(batch->core, std::move(batch->writes[i]),
                                              batch->context, batch->origin);
+      // Its response has the listed objects, and many requests may each hold a batch.
+      if (batch->context.deletes_collection && batch->results[i]) batch->results[i]->item = nullptr;
     } catch (...) {
       batch->results[i] = contain_exception(batch->core->env, "registry", "batch");
     }
@@ -122,7 +124,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
   }
   SKIFF_CO_TRY(Listing listing, co_await read_list_at(core, target, list_options));
   // A deletion copies its object several times, so a large collection is deleted in batches.
-  constexpr std::size_t kBatchBytes = 4U << 20U;
+  constexpr std::size_t kBatchBytes = 4U << 20U, kBytesPerWrite = 2048;
   std::vector<Write> writes;
   std::size_t bytes = 0;
   std::optional<Error> failure;
@@ -134,7 +136,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
     w.target.name = std::string(keys::name_of(item->key));
     w.delete_options = options;
     writes.push_back(std::move(w));
-    bytes += item->value.size();
+    bytes += kBytesPerWrite + item->value.size();
     if (bytes < kBatchBytes && &item != &listing.items.back()) continue;
     bytes = 0;
     const auto results = co_await write_many(core, std::exchange(writes, {}), context);

@@ -244,6 +244,12 @@ Result<DeleteOptions> parse_delete_options(const Value& document) {
       (preconditions.has_resource_version() && out.resource_version.empty())) {
     return Error{Code::conflict, "no object matches an empty UID or resourceVersion precondition"};
   }
+  // A deletion of a collection copies them for each object.
+  constexpr std::size_t kMaxPreconditionBytes = 1024;
+  if (out.uid.size() + out.resource_version.size() > kMaxPreconditionBytes) {
+    return Error{Code::conflict,
+                 "no object matches such a long UID or resourceVersion precondition"};
+  }
   return out;
 }
 

@@ -268,7 +268,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   const std::string& ns = parts[1];
   const std::string& name = parts[2];
   const std::string& container = parts[3];
-  const FoundPod found = find_(ns, name);
+  FoundPod found = find_(ns, name);
   if (!found.pod) {
     exchange.respond(
         http::Response::text(404, "pod \"" + name + "\" not found in namespace \"" + ns + "\""));
@@ -286,7 +286,9 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
     co_return;
   }
   const std::string id = status->id, path = status->log_path;
-  status.reset();  // its configuration may be large, and a stream can last long
+  // These may be large, and a stream can last long.
+  status.reset();
+  found = {};
   http::Response head = http::Response::make(200, "text/plain", {});
   head.no_write_timeout = true;
   if (!co_await exchange.start(std::move(head))) co_return;

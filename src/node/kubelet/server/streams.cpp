@@ -155,8 +155,9 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
   }
   std::optional<Result<void>> done = Error{Code::not_found, "pod does not exist"};
   StreamQuota quota(env_.executor, memory_, path[1]);
-  if (const FoundPod found = find_(path[1], path[2]); found.pod) {
+  if (FoundPod found = find_(path[1], path[2]); found.pod) {
     const std::string uid = found.pod->uid();
+    found.pod = {};  // the quota does not count it
     if (forwards) {
       done = co_await race_for(forward(std::move(request), exchange, &quota, uid),
                                quota.revoke_when_cancelled());
