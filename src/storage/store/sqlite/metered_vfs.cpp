@@ -109,6 +109,13 @@ void preallocate(sqlite3_file* f, sqlite3_int64 end) {
   if (file->disk->bytes_counter != nullptr) file->disk->bytes_counter->add(padding);
 }
 
+// Only the header of such a frame has the size of the database, in its second word.
+bool is_commit_frame(const void* header) {
+  std::uint32_t pages = 0;
+  std::memcpy(&pages, static_cast<const char*>(header) + sizeof pages, sizeof pages);
+  return pages != 0;
+}
+
 // Coalesces WAL writes: SQLite writes each frame in two pieces. A frame is never visible before it
 // is written, because the transaction is synced first or, without sync, each complete frame is
 // written immediately. The same applies to the sector padding that follows a sync.
@@ -133,7 +140,9 @@ int write_wal(sqlite3_file* f, const void* from, int n, sqlite3_int64 offset) {
   std::memcpy(file->buffer + file->buffered_bytes, from, static_cast<std::size_t>(n));
   file->buffered_bytes += n;
   const bool begins_frame = (offset - kWalHeader) % (kFrameHeader + kFramePage) == 0;
-  if ((n == kFrameHeader && begins_frame) || file->disk->buffer_until_sync) return SQLITE_OK;
+  // No page follows if SQLite rewrites the headers of a transaction, which ends with its commit.
+  const bool awaits_page = n == kFrameHeader && begins_frame && !is_commit_frame(from);
+  if (awaits_page || file->disk->buffer_until_sync) return SQLITE_OK;
   return flush_wal_buffer(f);
 }
 

@@ -8,6 +8,7 @@
 #include <csignal>
 
 #include "skiff/lib/base/scope_exit.hpp"
+#include "sqlite/raw_pages.hpp"
 #include "unit/storage/store/sqlite/box.hpp"
 
 namespace skiff::store::testing::sqlite_repair_test {
@@ -372,6 +373,23 @@ TEST_CASE("repair: a check of a healthy database finds nothing and writes nothin
   repeat_under_load(box, [&]() -> Task<bool> {
     co_return co_await box.database().check(CheckScope::all) && !box.database().is_damaged();
   });
+}
+
+// SQLite then overwrites frames of the write-ahead log, and ends by rewriting their headers.
+TEST_CASE("repair: a transaction that exceeds the cache is in the file without a sync") {
+  Directory directory;
+  MeteredVfs vfs(std::make_shared<DiskState>());
+  sqlite3* db = nullptr;
+  const ScopeExit close([&] { sqlite3_close(db); });
+  constexpr int kFlags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE;
+  REQUIRE(sqlite3_open_v2(directory.file().c_str(), &db, kFlags, vfs.name()) == SQLITE_OK);
+  constexpr const char* kSql =
+      "PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA cache_size=10; BEGIN; "
+      "CREATE TABLE t(v); INSERT INTO t VALUES(zeroblob(200000)); "
+      "UPDATE t SET v=randomblob(200000); COMMIT";
+  REQUIRE(sqlite3_exec(db, kSql, nullptr, nullptr, nullptr) == SQLITE_OK);
+  const UniqueFd wal(::open(directory.file("db-wal").c_str(), O_RDONLY | O_CLOEXEC));
+  CHECK(scan_wal(wal.get()).recoverable == vfs.wal_end().frames);
 }
 
 TEST_CASE("repair: a check finds each kind of damage, and memory replaces it") {
