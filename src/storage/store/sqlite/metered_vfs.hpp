@@ -12,6 +12,7 @@
 
 #include "skiff/lib/base/metrics.hpp"
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/base/thread_mutex.hpp"
 
 namespace skiff::store {
 
@@ -81,6 +82,8 @@ class MeteredVfs {
   // Whether the file exists, according to the underlying VFS.
   bool exists(const std::string& path) const;
   WalEnd wal_end();  // only on the thread that writes
+  // SQLite fails a checkpoint during that of another connection, instead of waiting.
+  ThreadMutex& checkpoint_mutex() noexcept { return checkpoint_mutex_; }
 
  private:
   static sqlite3_vfs* underlying(sqlite3_vfs* vfs);
@@ -89,6 +92,7 @@ class MeteredVfs {
 
   std::shared_ptr<DiskState> disk_;
   WalIndex index_;
+  ThreadMutex checkpoint_mutex_;
   bool has_owner_ = false;  // a main database is open
   std::string name_;
   sqlite3_vfs* real_;

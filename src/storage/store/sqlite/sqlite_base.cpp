@@ -55,6 +55,7 @@ std::int64_t Connection::query_int(const char* sql, int& code) {
 }
 
 Result<Connection::CheckpointResult> Connection::checkpoint() {
+  const ThreadLock lock(vfs_->checkpoint_mutex());
   CheckpointResult m;
   const int code = sqlite3_wal_checkpoint_v2(db_, nullptr, SQLITE_CHECKPOINT_PASSIVE, &m.wal_pages,
                                              &m.checkpointed_pages);

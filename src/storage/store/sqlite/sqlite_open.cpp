@@ -75,6 +75,10 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
   SKIFF_CHECK(file->check_durable_revision(file->newest_on_disk_));
   SKIFF_CHECK(file->load_digest());
   file->load_floors();
+  // Other processes are locked out by now. But a reader that sees the WAL index during a commit
+  // takes the write lock for a moment.
+  constexpr int kBusyMilliseconds = 5000;
+  sqlite3_busy_timeout(file->db_, kBusyMilliseconds);
   return file;
 }
 
