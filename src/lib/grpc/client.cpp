@@ -100,7 +100,9 @@ class ClientCall final : public Stream {
 Task<Result<std::unique_ptr<Stream>>> begin(asio::generic::stream_protocol::socket socket,
                                             http::ClientRequest header, std::string request,
                                             std::size_t max_response = kMaxMessage) {
-  const std::size_t max_header = std::min(max_response, http::ClientOptions().max_header_bytes);
+  constexpr std::size_t kMinHeaderBytes = 8192;
+  const std::size_t max_header =
+      std::clamp(max_response, kMinHeaderBytes, http::ClientOptions().max_header_bytes);
   SKIFF_CO_TRY(auto stream,
                http::begin_h2c_request(socket.get_executor(), UniqueFd(socket.release()), header,
                                        max_header));
