@@ -52,6 +52,9 @@ def cluster():
     a.api.create(INGRESS)
     wait_for("every probe", all_pass)
     wait_for_status(a, GREEN)
+    # Otherwise the first check could repair the image that a test damages, and report that for a week.
+    checked = 'skiff_data_checks_total{file="images"}'
+    wait_for("the check of the images", lambda: checked in a.api.text("/api/v1/nodes/b/proxy/metrics"))
     return cluster
 
 
