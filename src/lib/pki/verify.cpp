@@ -5,6 +5,10 @@
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
 
+#if defined(__SANITIZE_ADDRESS__)
+#include <sanitizer/lsan_interface.h>
+#endif
+
 namespace skiff::pki {
 namespace {
 
@@ -61,6 +65,11 @@ bool has_valid_policies(const Path& path) {
   }
   ensure_openssl(sk_ASN1_OBJECT_push(accepted, OBJ_nid2obj(NID_any_policy)) > 0, "allocate");
   int explicit_policy = 0;
+#if defined(__SANITIZE_ADDRESS__)
+  // OpenSSL leaks the policy constraints of a certificate without policies (its pull request
+  // 31678).
+  const __lsan::ScopedDisabler known_leak;
+#endif
   return X509_policy_check(&tree, &explicit_policy, chain, accepted, 0) == X509_PCY_TREE_VALID;
 }
 
