@@ -504,7 +504,8 @@ def test_host_paths_of_an_imported_cluster_need_permission(recipient, outside, i
 def test_a_full_disk_loses_nothing():
     user = LocalUser(23003, 5_000_000)
     user.run("mkdir", "-p", user.clusters)
-    run("mount", "-t", "tmpfs", "-o", f"size=1g,uid={user.uid},gid={user.uid}", "x", user.clusters)
+    size = (1 << 30) + 4 * os.path.getsize(user.binary)  # with a sanitizer, its copies alone would fill 1 GiB
+    run("mount", "-t", "tmpfs", "-o", f"size={size},uid={user.uid},gid={user.uid}", "x", user.clusters)
     user.skiff("up one")
     data = user.write(user.clusters / "one/node-1/root/data", "1" * (40 << 20))
 
@@ -518,6 +519,6 @@ def test_a_full_disk_loses_nothing():
         assert "No space left" in user.refused(line)
         assert sorted(os.listdir(user.clusters)) == [".image-cache", "one"] and is_filled_with(b"2"), line
         user.api("one").text("/readyz")
-    run("mount", "-o", "remount,size=1g", user.clusters)
+    run("mount", "-o", f"remount,size={size}", user.clusters)
     user.skiff("reset one")
     assert is_filled_with(b"1")

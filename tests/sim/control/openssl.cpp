@@ -24,7 +24,7 @@ X509* __real_d2i_X509(X509** out, const unsigned char** in, long size);
 
 // Each certificate is decoded once, because OpenSSL 3.0 would spend a fifth of a run on that.
 X509* __wrap_d2i_X509(X509** out, const unsigned char** in, long size) {
-  static std::map<std::string, X509*> decoded;
+  static auto& decoded = *new std::map<std::string, X509*>();  // stays reachable at exit
   std::string der(*in, *in + size);
   auto known = decoded.find(der);
   if (known == decoded.end()) {
