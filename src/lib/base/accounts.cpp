@@ -46,6 +46,14 @@ Holdings fair_losses(const Holdings& held, std::uint64_t amount, const Holdings&
   return losses;
 }
 
+bool is_within_fair_share(const Holdings& held, std::string_view ns, std::uint64_t capacity) {
+  const auto own = held.find(ns);
+  if (own == held.end()) return true;
+  std::uint64_t total = 0;
+  for (const auto& holder : held) total += std::min(holder.second, own->second);
+  return total <= capacity;
+}
+
 AccountedResource::AccountedResource(std::string name) : name_(std::move(name)) {
   AllAccounts& all = all_accounts();
   const ThreadLock lock(all.mutex);

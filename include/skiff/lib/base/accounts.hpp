@@ -16,6 +16,11 @@ using Holdings = std::map<std::string, std::uint64_t, std::less<>>;
 // cut to one level, and the others are not in the result. Nobody loses its part of `exempt`.
 Holdings fair_losses(const Holdings& held, std::uint64_t amount, const Holdings& exempt = {});
 
+// For what cannot be taken back: whether `ns` would lose nothing if `held`, which includes its
+// request, were cut to `capacity`. Admitting only such requests lets n namespaces hold up to
+// 1 + 1/2 + ... + 1/n times the capacity.
+bool is_within_fair_share(const Holdings& held, std::string_view ns, std::uint64_t capacity);
+
 // One resource in the accounts of this process, for as long as it exists. Thread-safe.
 class AccountedResource {
  public:

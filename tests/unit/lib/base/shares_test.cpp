@@ -138,6 +138,16 @@ TEST_CASE("the largest holders are cut to one level") {
   CHECK(fair_losses(held, 1000) == held);
 }
 
+TEST_CASE("a namespace is within its fair share if it would lose nothing") {
+  const Holdings held{{"a", 100}, {"b", 60}, {"c", 10}};
+  for (std::uint64_t capacity = 0; capacity <= 170; ++capacity) {
+    for (const char* ns : {"a", "b", "c", "d"}) {
+      CHECK(is_within_fair_share(held, ns, capacity) ==
+            !fair_losses(held, 170 - capacity).contains(ns));
+    }
+  }
+}
+
 TEST_CASE("the accounts add up what namespaces hold, for as long as they do") {
   Shares one(10, Shares::WhenLargest::refuse, "things"),
       other(10, Shares::WhenLargest::refuse, "things");
