@@ -236,7 +236,8 @@ class ImageService {
   virtual Task<Result<Image>> resolve(std::string ref) = 0;
   virtual Task<Result<std::vector<Image>>> list() = 0;
   virtual Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
-                                   LayerCheck check = LayerCheck::metadata) = 0;
+                                   LayerCheck check = LayerCheck::metadata,
+                                   std::string ns = "") = 0;
   virtual Task<Result<void>> remove(std::string ref) = 0;
   virtual void set_in_use(std::function<bool(const std::string& image_id)> in_use) = 0;
   virtual std::uint64_t used_bytes() const noexcept = 0;
@@ -271,13 +272,14 @@ class ImageStore final : public ImageService {
   // reference with the same credentials that overlap are one pull. Fetches damaged layers again,
   // and those that the node has only from other repositories and other owners' credentials: naming
   // a layer in a manifest does not prove access to it. Extends the image's access. Its downloads
-  // end when all callers are cancelled.
+  // end when all callers are cancelled. A new image with large settings counts against `ns`, the
+  // namespace of the first caller.
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
-                           LayerCheck check = LayerCheck::metadata) override;
+                           LayerCheck check = LayerCheck::metadata, std::string ns = "") override;
   // Like pull(), but asks no registry: takes from the cache of a local cluster the image that had
   // this name at its last pull by any cluster. That pull must have needed no credential, or one
   // that this call would use. Fails with not_found.
-  Task<Result<Image>> pull_offline(std::string ref, Keyring keyring);
+  Task<Result<Image>> pull_offline(std::string ref, Keyring keyring, std::string ns = "");
   std::vector<PullProgress> pulls() const;
 
   void set_peers(PeerLayerFetcher peers);

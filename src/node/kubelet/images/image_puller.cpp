@@ -176,12 +176,14 @@ Task<PullOutcome> ImagePuller::repair_damage(PodPtr pod, PullRequest request) {
 Task<Result<runtime::Image>> ImagePuller::pull_or_take_cached(PodPtr pod, PullRequest request,
                                                               runtime::Keyring keys) {
   using enum wellknown::PullFailure;
-  Result<runtime::Image> image = co_await images_.pull(request.image, keys);
+  Result<runtime::Image> image =
+      co_await images_.pull(request.image, keys, runtime::LayerCheck::metadata, pod->ns());
   if (image || request.policy == corev1::PullPolicy::kAlways || images_.store() == nullptr)
     co_return image;
   const wellknown::PullFailure cause = cause_of_failed_pull(image.error(), false);
   if (cause != registry_unavailable && cause != rate_limited) co_return image;
-  Result<runtime::Image> cached = co_await images_.store()->pull_offline(request.image, keys);
+  Result<runtime::Image> cached =
+      co_await images_.store()->pull_offline(request.image, keys, pod->ns());
   if (!cached) co_return image;
   events_.event(*pod, "Warning", "UsingCachedImage",
                 fmt::format("Using image \"{}\" as it was last pulled: {}", request.image,

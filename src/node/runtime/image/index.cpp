@@ -1,7 +1,7 @@
 #include "image/index.hpp"
 
 #include "skiff/api/record.hpp"
-#include "skiff/lib/base/budget.hpp"
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/memory.hpp"
 
 namespace skiff::runtime {
@@ -71,6 +71,7 @@ static void json_fields(api::JsonFields& f, ImageRecord& r) {
   f.omit_empty("importedDigests", r.imported_digests);
   f.omit_empty("replaced", r.replaced);
   f.omit_empty("lostOwners", r.lost_owners);
+  f.omit_empty("pulledFor", r.pulled_for);
   f("layers", r.layers);
   f.omit_empty("manifest", r.manifest);
   f("config", r.config);
@@ -131,13 +132,14 @@ Result<void> ImageIndex::check_room(const ImageRecord& record) const {
     return api::record_json(r.config).size() + items * sizeof(std::string);
   };
   if (images.contains(record.id) || size_of(record) <= kSmallBytes) return {};
-  Budget bytes(MemoryMonitor::limit() / 64);
-  bytes.spend(size_of(record));
+  Holdings held{{record.pulled_for, size_of(record)}};
   for (const auto& [id, other] : images) {
-    if (const std::size_t size = size_of(other); size > kSmallBytes) bytes.spend(size);
+    if (const std::size_t size = size_of(other); size > kSmallBytes) held[other.pulled_for] += size;
   }
-  if (!bytes.exceeded()) return {};
-  return invalid("this node has too many images with large environments or commands; remove some");
+  if (is_within_fair_share(held, record.pulled_for, MemoryMonitor::limit() / 64)) return {};
+  return invalid(fmt::format(
+      "this node has too many images with large environments or commands{}; remove some",
+      record.pulled_for.empty() ? "" : ", and this namespace is among those with the most"));
 }
 
 const ImageRecord* ImageIndex::find(std::string_view text,

@@ -23,8 +23,9 @@ struct ImageRecord {
   // entry in `digests` to mean that the image can be pulled again.
   std::set<std::string> imported_digests;
   ImageAccess access = {};
-  bool replaced = false;     // as in Image
-  bool lost_owners = false;  // a layer had kLostOwnersFlag when the image was added
+  bool replaced = false;        // as in Image
+  bool lost_owners = false;     // a layer had kLostOwnersFlag when the image was added
+  std::string pulled_for = {};  // the namespace that first pulled it; "" for an administrator
 
   // The tag of this image that `text` matches; "" if `text` is a digest or an ID.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;
@@ -47,8 +48,8 @@ struct ImageIndex {
   const ImageRecord* find(std::string_view text, const std::string& default_registry) const;
   // Moves `tag` to this image.
   void tag(const std::string& id, const std::string& tag);
-  // Code::invalid if `record` is new and has large settings, and too many images have. Each change
-  // of the index copies them all.
+  // Code::invalid if `record` is new and has large settings, and its namespace has more than a fair
+  // share of such images. Each change of the index copies them all.
   Result<void> check_room(const ImageRecord& record) const;
   // Adds the image, or merges it into the record with the same ID.
   void add(ImageRecord record);

@@ -27,7 +27,7 @@ Task<void> ImageStore::State::share_name(std::shared_ptr<Repository> repository,
 }
 
 Task<Result<Image>> ImageStore::State::fetch_offline(std::shared_ptr<Repository> repository,
-                                                     ImageReference ref) {
+                                                     ImageReference ref, std::string ns) {
   const auto self = shared_from_this();
   const Error missing{Code::not_found, "the image cache does not have it"};
   if (!disk.cache()) co_return missing;
@@ -48,16 +48,18 @@ Task<Result<Image>> ImageStore::State::fetch_offline(std::shared_ptr<Repository>
   const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader); };
   if (std::ranges::any_of(parsed.diff_ids, is_needed)) co_return missing;
   PendingImage pending = PendingImage::pulled(ref, digest, reader.access);
+  pending.pulled_for = std::move(ns);
   pending.config = config;
   pending.parsed = std::move(parsed);
   co_return co_await add_image(std::move(pending));
 }
 
-Task<Result<Image>> ImageStore::pull_offline(std::string ref, Keyring keyring) {
+Task<Result<Image>> ImageStore::pull_offline(std::string ref, Keyring keyring, std::string ns) {
   const auto state = state_;
   if (!state->disk.cache()) co_return Error{Code::not_found, "the node has no image cache"};
   const auto pull = std::make_shared<State::Pull>(state->env.executor);
   pull->progress.ref = std::move(ref);
+  pull->ns = std::move(ns);
   pull->offline = true;
   co_return co_await state->pull_with_mirrors(pull, std::move(keyring));
 }

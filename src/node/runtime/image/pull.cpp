@@ -437,6 +437,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
 
   co_await share_name(repository, ref, resolved->digest, config);
   PendingImage pending = PendingImage::pulled(ref, resolved->digest, repository->access());
+  pending.pulled_for = pull->ns;
   pending.config = std::move(config);
   pending.manifest = manifest.source.document.value_or("");
   pending.parsed = std::move(config_document);
@@ -523,7 +524,7 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
     const auto bytes = std::min(static_cast<std::size_t>(options.limits.document_bytes),
                                 std::max<std::size_t>(1U << 20U, MemoryMonitor::limit() / 256));
     auto repository = std::make_shared<Repository>(*http, source_ref, auths, settings, bytes);
-    return pull->offline ? fetch_offline(repository, ref) : fetch(pull, repository, ref);
+    return pull->offline ? fetch_offline(repository, ref, pull->ns) : fetch(pull, repository, ref);
   };
   std::vector<RegistryAuth> auths = keyring.find(source_ref);
   const bool has_logins = logins && !logins->empty();
@@ -558,7 +559,8 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
   pull->result = std::move(result);
 }
 
-Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerCheck check) {
+Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerCheck check,
+                                     std::string ns) {
   const auto state = state_;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     const std::string tag = *builtin;
@@ -576,6 +578,7 @@ Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerChec
   if (is_new) {
     pull->progress.ref = ref;
     pull->check = check;
+    pull->ns = std::move(ns);
     // The pull may finish, and be removed from `pulls`, before spawn() returns.
     state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));
   }

@@ -31,6 +31,7 @@ struct PendingImage {
   std::vector<std::string> digests;
   std::set<std::string> imported_digests;
   ImageAccess access = {};
+  std::string pulled_for = {};  // as in ImageRecord
 
   // With the names that a pull of `ref` gives it. `digest` is what `ref` has resolved to.
   static PendingImage pulled(const ImageReference& ref, const std::string& digest,
@@ -82,6 +83,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     PullProgress progress;          // `done` counts only the layers that are complete
     std::set<std::string> awaited;  // the digests of the others, in hexadecimal
     LayerCheck check = LayerCheck::metadata;
+    std::string ns;
     bool offline = false;  // see ImageStore::pull_offline()
   };
   // Protects an incoming image's layers from removal.
@@ -155,7 +157,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<void> share_name(std::shared_ptr<Repository> repository, ImageReference ref,
                         std::string digest, std::string config);
   // Like fetch(), but makes no request.
-  Task<Result<Image>> fetch_offline(std::shared_ptr<Repository> repository, ImageReference ref);
+  Task<Result<Image>> fetch_offline(std::shared_ptr<Repository> repository, ImageReference ref,
+                                    std::string ns);
   // Like Repository::manifest(), which it calls unless that repository has sent it before.
   Task<Result<Repository::Manifest>> cached_manifest(std::shared_ptr<Repository> repository,
                                                      std::string digest);

@@ -124,6 +124,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   record.imported_digests = std::move(pending.imported_digests);
   record.access = std::move(pending.access);
   record.config = pending.parsed.config;
+  record.pulled_for = std::move(pending.pulled_for);
   if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
   const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
   const auto lease = co_await lease_layers(generated);

@@ -77,7 +77,8 @@ class RemoteImages final : public ImageService {
     co_return out;
   }
 
-  Task<Result<Image>> pull(std::string ref, Keyring keyring, LayerCheck /*check*/) override {
+  Task<Result<Image>> pull(std::string ref, Keyring keyring, LayerCheck /*check*/,
+                           std::string /*ns*/) override {
     SKIFF_CO_TRY(const ImageReference given, ImageReference::parse(ref));
     const ImageReference name = normalize_reference(given, default_registry_);
     if (name.registry.empty())

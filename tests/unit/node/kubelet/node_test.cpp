@@ -36,7 +36,8 @@ struct SpareImages : runtime::ImageService {
     co_return Result<void>();
   }
   Task<Result<Image>> resolve(std::string) override { co_return unavailable("unused"); }
-  Task<Result<Image>> pull(std::string ref, runtime::Keyring, runtime::LayerCheck) override {
+  Task<Result<Image>> pull(std::string ref, runtime::Keyring, runtime::LayerCheck,
+                           std::string) override {
     return resolve(ref);
   }
   void set_in_use(std::function<bool(const std::string&)>) override {}

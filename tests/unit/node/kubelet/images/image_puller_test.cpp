@@ -11,7 +11,8 @@ struct OneImage final : runtime::ImageService {
   using Image = runtime::Image;
   Task<Result<Image>> resolve(std::string) override { co_return image; }
   Task<Result<std::vector<Image>>> list() override { co_return std::vector<Image>(1, image); }
-  Task<Result<Image>> pull(std::string, runtime::Keyring, runtime::LayerCheck) override {
+  Task<Result<Image>> pull(std::string, runtime::Keyring, runtime::LayerCheck,
+                           std::string) override {
     ++pulls;
     if (slow != nullptr) co_await slow->sleep_for(1min);
     co_return image;

@@ -5,6 +5,7 @@
 #include "image/documents.hpp"
 #include "image/index.hpp"
 #include "image/registry.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/http/error_reasons.hpp"
 #include "skiff/node/runtime/images.hpp"
 
@@ -346,6 +347,25 @@ TEST_CASE("the index refuses a large configuration once it has many, but never a
   CHECK(!index.check_room(large).has_value());
   large.config.env = {"A=1"};
   CHECK(index.check_room(large).has_value());
+}
+
+TEST_CASE("a namespace cannot take the room for large configurations from others") {
+  const MemoryMonitor memory([] { return std::size_t{64} << 20U; });  // for 10 of these
+  ImageIndex index;
+  const auto fill = [&](const std::string& ns) {
+    ImageRecord large{.pulled_for = ns};
+    large.config.env = {"A=" + std::string(100'000, 'x')};
+    for (int count = 0;; ++count) {
+      large.id = fmt::format("{}{}", ns, count);
+      if (!index.check_room(large)) return count;
+      index.add(large);
+    }
+  };
+  CHECK(fill("a") == 10);
+  index = ImageIndex::parse(index.encode()).value();
+  CHECK(index.images.at("a0").pulled_for == "a");
+  CHECK(fill("b") == 5);
+  CHECK(fill("c") == 3);
 }
 
 }  // namespace names_test
