@@ -210,3 +210,5 @@ def test_gateway_ports(api):
     quiet.create(wide("g"))
     hostile.wait_event("g19", "TooManyPorts", seconds=120)
     quiet.wait("gateway", "g", has_ports, seconds=120)
+    hostile.create(wide("g20"))
+    hostile.wait_event("g20", "TrafficRefused", seconds=120)

@@ -91,6 +91,8 @@ struct GatewayResults {
   std::map<NamespacedName, GatewayResult> gateways, listener_sets;
   std::map<NamespacedName, std::vector<ParentResult>> backend_policies;
   std::map<std::string, std::vector<ParentResult>> routes;  // by route_name()
+  // The inputs that a budget of their namespace has refused, and why. Only for the controller.
+  std::vector<std::pair<api::ObjectView, const char*>> over_budget;
 };
 
 // Such as "httproute/default/web".

@@ -46,6 +46,8 @@ constexpr const char* kTooManyRoutes =
     "The namespace has too many routes; newer ones may have no status";
 constexpr const char* kTooManyCombinations =
     "The namespace has too many combinations of listeners, hostnames and matches";
+constexpr const char* kTooExpensivePatterns =
+    "The regular expressions of the namespace's routes are too expensive";
 
 struct MatchPatterns {
   std::size_t rule = 0, match = 0;  // indexes
@@ -185,6 +187,7 @@ class Planner {
       listeners = planned.add_listeners(gateway, references_);
     } else {
       planned.rejection = Condition{"Accepted", false, "ListenersNotValid", kTooManyListeners};
+      record_over_budget(gateway, kTooManyListeners);
     }
   }
 
@@ -199,6 +202,7 @@ class Planner {
       return;
     }
     if (!result_budget_.take(set.ns(), kRouteBytes)) {
+      record_over_budget(set, kTooManyListenerSets);
       if (sets_without_results_.insert(set.ns()).second)
         rejected[set.key()] = rejected_listener_set("ListenersNotValid", kTooManyListenerSets);
       return;
@@ -213,9 +217,15 @@ class Planner {
           rejected_listener_set("ParentNotAccepted", "The Gateway is not served; see its status");
     } else if (!listener_budget_.take(set.ns(), size_of_listeners(ListenerOwner(set.json())))) {
       rejected[set.key()] = rejected_listener_set("ListenersNotValid", kTooManyListeners);
+      record_over_budget(set, kTooManyListeners);
     } else {
       listeners = gateway.add_listeners(ListenerOwner(set.json()), references_);
     }
+  }
+
+  const char* record_over_budget(api::ObjectView object, const char* cause) {
+    if (inputs_.allocates_ports) plan_.results.over_budget.emplace_back(object, cause);
+    return cause;
   }
 
   bool has_host_owners(const PlannedListener& l) const {
@@ -339,7 +349,7 @@ class Planner {
         }
         valid = valid && verdict.valid;
         if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
-        attached.rejection = "The regular expressions of the namespace's routes are too expensive";
+        attached.rejection = record_over_budget(route, kTooExpensivePatterns);
       }
       if (valid) continue;
       invalid.push_back(fmt::format("spec.rules[{}].matches[{}]", match.rule, match.match));
@@ -394,9 +404,9 @@ class Planner {
     if (out.hosts == 0 || !out.rejection.empty()) return;
     const bool has_hosts = claim_hosts(route, out.attachments);
     if (!out.fits) {
-      out.rejection = kTooManyRoutes;
+      out.rejection = record_over_budget(route, kTooManyRoutes);
     } else if (!has_hosts || !budget_.take(route.ns(), out.hosts * size_per_host(route))) {
-      out.rejection = kTooManyCombinations;
+      out.rejection = record_over_budget(route, kTooManyCombinations);
     } else {
       out.matches = patterns_of_route(route);
     }
@@ -464,7 +474,7 @@ class Planner {
     // Hostnames that match nothing take no memory, but every plan compares them again.
     constexpr std::size_t kComparisonsPerByte = 8;
     if (!host_budget_.take(route.ns(), route.spec().hostnames().size() / kComparisonsPerByte)) {
-      out.rejection = kTooManyCombinations;
+      if (out.rejection.empty()) out.rejection = record_over_budget(route, kTooManyCombinations);
       return true;
     }
     const std::size_t hosts = hosts_on_listener(l, route).size();

@@ -106,6 +106,7 @@ class GatewayController final : public controllers::LoopController {
   Task<void> check_ca_bundles(const GatewayInputs* inputs);
   Task<GatewayResults> evaluate(GatewayInputs inputs);
   void report_lacking_ports(const GatewayInputs& inputs, const GatewayResults& results);
+  void report_over_budget(const GatewayResults& results);
   std::vector<std::string> node_addresses_of(const GatewayResult& result) const;
   Task<Result<void>> sync_gateway(Ptr<gatewayv1::Gateway> gateway, GatewayResult result,
                                   Outcome* outcome);
@@ -136,7 +137,7 @@ class GatewayController final : public controllers::LoopController {
   std::set<NamespacedName> ca_references_;
   std::map<NamespacedName, std::string> ca_errors_;
   CaBundles ca_bundles_;
-  std::set<std::string> lacking_ports_;  // the UIDs of the Gateways that have had the Event
+  std::set<std::string> lacking_ports_, over_budget_;  // the UIDs of those that have had the Event
 };
 
 Task<bool> GatewayController::is_served(client::Ref ref) const {
@@ -260,6 +261,19 @@ void GatewayController::report_lacking_ports(const GatewayInputs& inputs,
                            "The ports for the Services of Gateways are all taken, and this "
                            "namespace is among those with the most. The Gateway's Service does "
                            "not lead to all of its listeners.");
+  }
+}
+
+void GatewayController::report_over_budget(const GatewayResults& results) {
+  const std::set<std::string> reported = std::exchange(over_budget_, {});
+  constexpr std::size_t kMaxEvents = 100;  // per namespace; more follow in the next reconcile
+  std::map<std::string_view, std::size_t> events;
+  for (const auto& [object, cause] : results.over_budget) {
+    if (!reported.contains(object.uid())) {
+      if (++events[object.ns()] > kMaxEvents) continue;
+      context_.events->event(object, "Warning", "TrafficRefused", cause);
+    }
+    over_budget_.insert(object.uid());
   }
 }
 
@@ -400,6 +414,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   const GatewayInputs inputs = informers_.inputs();
   const GatewayResults results = co_await evaluate(inputs);
   report_lacking_ports(inputs, results);
+  report_over_budget(results);
   co_await sync_listener_owners(&inputs, &results, &outcome);
   co_await sync_routes(&inputs, &results, &outcome);
   co_await sync_policies(&inputs, &results, &outcome);

@@ -256,6 +256,8 @@ TEST_CASE("the results for a namespace's routes are bounded, and the last one sa
             .at(0)
             .conditions.at(0)
             .message.starts_with("The namespace has too many routes"));
+  CHECK(c.results.over_budget.size() >= 1001 - 256);
+  CHECK(c.results.over_budget.back().first.name() == "last");
   CHECK(c.served(8080, "b", "/") == "httproute/b/r");
 }
 
@@ -275,6 +277,7 @@ TEST_CASE("the results for ListenerSets and BackendTLSPolicies are bounded") {
   CHECK(c.results.listener_sets.at({"b", "n256"})
             .conditions.at(0)
             .message.starts_with("The namespace has too many ListenerSets"));
+  CHECK(c.results.over_budget.size() == 300 - 256);
   CHECK(c.results.backend_policies.size() == 256);
   CHECK(c.node.tls.at(c.node.routes.at(0).backends.at(0).tls).server_name == "n0");
 }
