@@ -1,7 +1,6 @@
 #include "proxy/bodies.hpp"
 
-#include <atomic>
-
+#include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -12,25 +11,36 @@ namespace {
 constexpr std::size_t kMaxBufferedBytes = 4 * 1024 * 1024;
 
 // A backend can stall before the end of its response, which no connection's budget counts yet. So
-// those beyond a small size are also streamed while others hold 1/32 of the memory limit.
+// those beyond a small size share 1/32 of the memory limit.
 class BufferedBytes {
  public:
-  BufferedBytes() = default;
+  explicit BufferedBytes(std::string ns) : ns_(std::move(ns)) {}
   BufferedBytes(const BufferedBytes&) = delete;
   BufferedBytes& operator=(const BufferedBytes&) = delete;
-  ~BufferedBytes() { total_ -= own_; }
+  ~BufferedBytes() {
+    if (counted_ == 0) return;
+    const ThreadLock lock(mutex_);
+    const auto own = held_.find(ns_);
+    if ((own->second -= counted_) == 0) held_.erase(own);
+  }
 
-  // Returns whether the response may buffer more.
-  bool add(std::size_t bytes) {
+  // Returns whether a response that has buffered `bytes` so far may buffer more.
+  bool grow_to(std::size_t bytes) {
     constexpr std::size_t kSmallBytes = 32 * 1024;
-    own_ += bytes;
-    const std::size_t others = (total_ += bytes) - own_;
-    return own_ < kSmallBytes || (own_ < kMaxBufferedBytes && others < MemoryMonitor::limit() / 32);
+    if (bytes < kSmallBytes) return true;
+    if (bytes >= kMaxBufferedBytes) return false;
+    const ThreadLock lock(mutex_);
+    std::uint64_t& own = held_[ns_];
+    own += bytes - std::exchange(counted_, bytes);
+    const std::size_t capacity = std::max(kMaxBufferedBytes, MemoryMonitor::limit() / 32);
+    return is_within_fair_share(held_, ns_, capacity);
   }
 
  private:
-  static inline std::atomic<std::size_t> total_ = 0;
-  std::size_t own_ = 0;
+  static inline ThreadMutex mutex_;
+  static inline Holdings held_ SKIFF_GUARDED_BY(mutex_);
+  const std::string ns_;
+  std::size_t counted_ = 0;
 };
 
 Error unreachable(const Error& reason) {
@@ -95,11 +105,11 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   const bool buffers = is_html || (length && *length <= kMaxBufferedBytes);
   std::string buffered;
   bool complete = false;
-  for (BufferedBytes held; !complete;) {
+  for (BufferedBytes held(location.ns); !complete;) {
     SKIFF_CO_TRY(const auto part, co_await response->read());
     complete = part.empty();
     buffered += part;
-    if (!buffers || !held.add(part.size())) break;
+    if (!buffers || !held.grow_to(buffered.size())) break;
   }
   if (complete && is_html) buffered = rewrite_html(buffered, location);
   head.body.emplace_back(std::move(buffered));

@@ -11,6 +11,7 @@ struct ProxyLocation {
   std::string prefix;   // the backend's root: "/api/v1/namespaces/default/pods/web/proxy"
   std::string backend;  // "10.42.0.7:80"
   std::string host;     // the Host used by the client
+  std::string ns = {};  // of the pod or Service
 };
 
 // Rewrites a backend link to go through the proxy. Other links are unchanged.

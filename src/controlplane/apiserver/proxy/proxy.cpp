@@ -199,6 +199,7 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context, api::V
   location.prefix = target.substr(0, length);
   location.backend = base->substr(base->find("://") + 3);
   location.host = c.request.headers.get("Host");
+  location.ns = c.info.ns;
   if (!rest.starts_with('/')) {
     rest.insert(0, "/");
     // Relative links only work below a path that ends with a slash.
