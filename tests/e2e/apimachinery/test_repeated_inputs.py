@@ -1,5 +1,6 @@
 """A large input is not copied or parsed once for each of many small ones."""
 import contextlib
+import itertools
 
 import pytest
 
@@ -169,6 +170,10 @@ def test_stalled_responses_of_a_pod_are_not_all_buffered():
     respond = r"printf 'HTTP/1.1 200 OK\r\nContent-Length: 4000001\r\n\r\n'; head -c 4000000 /dev/zero; sleep 600"
     container = {"env": [{"name": "R", "value": respond}], "readinessProbe": {"tcpSocket": {"port": 8080}}}
     pod = busybox_pod("p", 'exec nc -ll -p 8080 -e sh -c "$R"', container, securityContext={"runAsUser": 1000})
+    other = attacker.api.create_namespace("pages")
+    page = "(echo '<a href=\"/x\">'; seq 50000) > /tmp/index.html; exec httpd -f -p 8080 -h /tmp"
+    other.create(busybox_pod("p", page, {"readinessProbe": container["readinessProbe"]}))
+    other.wait_ready("p")
 
     def send():
         attacker.add_copies([attacker.prepare(pod)], 1)
@@ -179,6 +184,10 @@ def test_stalled_responses_of_a_pod_are_not_all_buffered():
                 path = attacker.api.path("pod", "p:8080", subresource="proxy/")
                 connection.request("GET", path, headers={"Authorization": "Bearer editor"})
                 attacker.wait_until_idle()
+            path = other.path("pod", "p:8080", subresource="proxy/")
+            connection = stack.enter_context(contextlib.closing(other.connect()))
+            connection.request("GET", path, headers=other.headers)
+            assert connection.getresponse().read().startswith(f'<a href="{path}x">'.encode())
 
     assert check(attacker, send).peak_mib < 200
 
@@ -192,6 +201,22 @@ def unread(attacker, stack, path, headers=None):
 
 def add_megabytes(attacker, count):
     attacker.add_copies([manifest("ConfigMap", "large", data={"a": "x" * 1_000_000})], count)
+
+
+@pytest.mark.parametrize("shape", ["", ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"], ids=["whole", "partial"])
+def test_unread_protobuf_lists_count_with_their_size(shape):
+    attacker, large = Attacker(), manifest("ConfigMap", "large")
+    size = 100_000 if shape else 10_000  # larger values of whole objects are not copied
+    large["metadata"]["annotations"] = {f"k{i}": "x" * size for i in range(200_000 // size)}
+
+    def send():
+        attacker.add_copies([large], 120)
+        with contextlib.ExitStack() as stack:
+            for _ in range(14):
+                accept = {"Accept": "application/vnd.kubernetes.protobuf" + shape}
+                unread(attacker, stack, attacker.api.path("cm"), accept).getresponse()
+
+    assert check(attacker, send).peak_mib < 280
 
 
 def test_concurrent_lists_of_an_old_revision_do_not_exhaust_the_memory():
@@ -220,12 +245,11 @@ def test_unread_responses_release_deleted_objects_when_memory_is_low(query):
             assert response.status == 200
         assert attacker.refusals[0].startswith("429")
         attacker.delete_all()
+        numbers = itertools.count()
 
         def accepts_more():
-            attacker.refusals = []
-            add_megabytes(attacker, 150)
-            attacker.delete_all()
-            return not attacker.refusals
+            attacker.add_copies([manifest("ConfigMap", f"more{next(numbers)}", data={"a": "x" * 1_000_000})], 10)
+            return len(attacker.created) >= 150
 
         wait_for("the memory of the deleted objects", accepts_more, seconds=25)
 

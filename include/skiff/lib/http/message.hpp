@@ -70,6 +70,8 @@ class Buffer {
 
   std::string_view bytes() const noexcept { return bytes_; }
   std::size_t size() const noexcept { return bytes_.size(); }
+  // Whether destroying this buffer would free its bytes.
+  bool is_sole_owner() const noexcept { return owner_.use_count() == 1; }
 
  private:
   std::shared_ptr<const void> owner_;

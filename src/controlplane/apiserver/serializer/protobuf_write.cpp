@@ -90,7 +90,7 @@ class DocumentWriter {
   void value(const Field& f, Kind kind, std::uint32_t number, const Value& v) {
     switch (kind) {
       case Kind::string:
-        if (v.as_string().size() < Writer::kMinSharedBytes || !object_)
+        if (v.as_string().size() < Writer::kMinSharedBytes || !is_object_shared())
           return out_.bytes(number, v.as_string());
         return shared(number, {object_, v.as_string()});
       case Kind::boolean:
@@ -131,6 +131,9 @@ class DocumentWriter {
         return;  // no built-in kind has one here
     }
   }
+
+  // A response would be the only holder of a partial object, but not be charged for it.
+  bool is_object_shared() const { return object_ && object_->kind() != "PartialObjectMetadata"; }
 
   void shared(std::uint32_t number, http::Buffer bytes) {
     out_.head(number, bytes.size());

@@ -232,11 +232,14 @@ MemoryUse MemoryAccount::handler_memory(const Request& request) const noexcept {
 }
 
 std::size_t MemoryAccount::response_memory(const Buffers& body) const {
-  // The pieces of a list mostly share the store's memory. A piece that is larger than any stored
-  // object does not. Without the caps, a response larger than the budget could never be sent.
+  // The pieces of a JSON list mostly share the store's memory. A piece that is larger than any
+  // stored object does not. Without the caps, a response larger than the budget could never be
+  // sent.
   constexpr std::size_t kMaxShared = 4 * 1024 * 1024;
   std::size_t shared = 0, owned = 0;
-  for (const Buffer& piece : body) (piece.size() > kMaxShared ? owned : shared) += piece.size();
+  for (const Buffer& piece : body) {
+    (piece.is_sole_owner() || piece.size() > kMaxShared ? owned : shared) += piece.size();
+  }
   if (!is_authenticated()) return std::min(shared + owned, kMaxShared);
   return std::min(std::min(shared, kMaxShared) + owned, budget_->limit() / 2);
 }
