@@ -163,6 +163,30 @@ Result<Operator> operator_of(std::string_view name) {
   return bad_request("\"" + std::string(name) + "\" is not a valid label selector operator");
 }
 
+// `is_listed` searches the requirement's values, which are sorted only within a selector.
+template <class IsListed>
+bool satisfies(const Requirement& r, const Value& labels, IsListed is_listed) {
+  const Value* label = labels.find(r.key);
+  switch (r.op) {
+    case Operator::in:
+      return label != nullptr && is_listed(label->as_string());
+    case Operator::not_in:
+      return label == nullptr || !is_listed(label->as_string());
+    case Operator::exists:
+      return label != nullptr;
+    case Operator::not_exists:
+      return label == nullptr;
+    case Operator::greater:
+    case Operator::less:
+      break;
+  }
+  if (label == nullptr || r.values.size() != 1) return false;
+  const auto actual = to_int(label->as_string());
+  const auto bound = to_int(r.values[0]);
+  if (!actual || !bound) return false;
+  return r.op == Operator::greater ? *actual > *bound : *actual < *bound;
+}
+
 }  // namespace
 
 Result<void> LabelSelector::check(const Requirement& r) {
@@ -262,38 +286,16 @@ LabelSelector LabelSelector::from_map(const Value& labels) {
 }
 
 bool LabelSelector::matches(const Requirement& r, const Value& labels) {
-  const Value* label = labels.find(r.key);
-  switch (r.op) {
-    case Operator::in:
-      return label != nullptr && contains(r.values, label->as_string());
-    case Operator::not_in:
-      return label == nullptr || !contains(r.values, label->as_string());
-    case Operator::exists:
-      return label != nullptr;
-    case Operator::not_exists:
-      return label == nullptr;
-    case Operator::greater:
-    case Operator::less:
-      break;
-  }
-  if (label == nullptr || r.values.size() != 1) return false;
-  const auto actual = to_int(label->as_string());
-  const auto bound = to_int(r.values[0]);
-  if (!actual || !bound) return false;
-  return r.op == Operator::greater ? *actual > *bound : *actual < *bound;
+  return satisfies(r, labels, [&](std::string_view value) { return contains(r.values, value); });
 }
 
 bool LabelSelector::matches(const Value& labels) const {
   if (selects_nothing_) return false;
   return std::ranges::all_of(requirements_, [&](const Requirement& r) {
-    if (r.values.size() <= 1 || (r.op != Operator::in && r.op != Operator::not_in))
-      return matches(r, labels);
-    const Value* label = labels.find(r.key);
-    const bool is_listed =
-        label != nullptr &&
-        std::binary_search(r.values.begin(), r.values.end(), std::string_view(label->as_string()),
-                           std::less<std::string_view>());
-    return is_listed == (r.op == Operator::in);
+    return satisfies(r, labels, [&](std::string_view value) {
+      return std::binary_search(r.values.begin(), r.values.end(), value,
+                                std::less<std::string_view>());
+    });
   });
 }
 
