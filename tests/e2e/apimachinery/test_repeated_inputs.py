@@ -1,6 +1,7 @@
 """A large input is not copied or parsed once for each of many small ones."""
 import contextlib
 import itertools
+import socket
 
 import pytest
 
@@ -367,6 +368,31 @@ def test_log_streams_do_not_each_keep_a_version_of_their_pod():
                 assert unread(attacker, stack, path).getresponse().status == 200
 
     assert check(attacker, send).peak_mib < 150
+
+
+def test_log_streams_that_stall_later_do_not_exhaust_a_full_server():
+    attacker = Attacker()
+    attacker.server.load(name=BUSYBOX)
+    script = r"nc -l -p 8080 </dev/null; head -c 8000000 /dev/zero | tr '\0' x"
+    pod = busybox_pod("p", script, securityContext={"runAsUser": 1000}, restartPolicy="Never")
+    attacker.victim.create(demo_pod("other"))
+    attacker.victim.wait_ready("other")
+
+    def send():
+        attacker.add_copies([attacker.prepare(pod)], 1)
+        address = attacker.writer.wait_ready("p")["status"]["podIP"], 8080
+        attacker.add_ballast()
+        path = attacker.api.path("pod", "p", subresource="log", follow="true")
+        with contextlib.ExitStack() as stack:
+            responses = [unread(attacker, stack, path).getresponse() for _ in range(700)]
+            socket.create_connection(address).close()
+            attacker.api.wait("pod", "p", lambda pod: pod["status"]["phase"] == "Succeeded")
+            attacker.wait_until_idle()
+            attacker.victim.create(manifest("ConfigMap", "meanwhile"))
+            attacker.victim.logs("other")
+            assert {response.status for response in responses} == {200, 429}
+
+    check(attacker, send)
 
 
 def test_a_watch_does_not_keep_a_selector_of_any_size():

@@ -1,5 +1,6 @@
-"""Under a memory limit, a tenant's exec, attach, port-forward and proxy streams neither end the server nor keep another tenant out."""
+"""Under a memory limit, a tenant's log, exec, attach, port-forward and proxy streams neither end the server nor keep another tenant out."""
 import contextlib
+import http.client
 import pathlib
 import resource
 import socket
@@ -19,11 +20,12 @@ from pods import start_pods, wait_output
 pytestmark = pytest.mark.release_build
 LIMIT = 256 << 20
 SESSIONS = LIMIT // 8 // (256 << 10)  # that fit: see docs/reference/limits.md
+LOGS = 2 * SESSIONS
 # Port 81 accepts connections and never reads; port 82 first agrees to an upgrade.
 LISTENERS = r"""httpd -p 80 -h /www; busybox nc -ll -p 81 -e sleep 1000 &
 busybox nc -ll -p 82 -e sh -c 'echo -ne "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n"; exec sleep 1000'"""
 WEBSOCKET = "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: "
-TOO_MANY = b"too many exec, attach and port-forward streams"
+TOO_MANY = b"too many log, exec, attach and port-forward streams"
 
 
 @pytest.fixture(scope="module")
@@ -166,6 +168,28 @@ def test_unpaired_streams_are_limited(server):
 def test_thousands_of_ports_are_refused(server):
     ports = ",".join(["80"] * 20_000)
     assert upgrade("hostile", f"box/portforward?ports={ports}", WEBSOCKET + "v4.channel.k8s.io")[0] == 400
+
+
+@pytest.mark.isolated
+def test_log_streams_are_limited(server):
+    admin = server.api.in_namespace("hostile")
+
+    def follow(client):
+        connection = stack.enter_context(contextlib.closing(client.connect()))
+        connection.request("GET", client.path("pod", "box", subresource="log", follow="true"), headers=client.headers)
+        return connection.getresponse()
+
+    with contextlib.ExitStack() as stack:
+        hostile = admin.as_user("hostile")
+        *served, refused = [follow(hostile) for _ in range(LOGS + 1)]
+        assert {response.status for response in served} == {200}
+        assert refused.status == 429 and b"this user has too many" in refused.read()
+        refused = follow(admin)  # the server has no limit for an administrator, but the node does
+        assert refused.status == 429 and TOO_MANY in refused.read()
+        admin.wait_event("box", "TooManyStreams")
+        check_others_are_served(server)
+        with pytest.raises(http.client.IncompleteRead):
+            served[0].read()
 
 
 def stall_connections(server):

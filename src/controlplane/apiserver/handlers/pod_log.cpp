@@ -105,6 +105,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
     while (!message.empty() && message.back() == '\n') message.pop_back();
     const Code code = log.status() == 404   ? Code::not_found
                       : log.status() == 400 ? Code::bad_request
+                      : log.status() == 429 ? Code::too_many_requests
                                             : Code::internal;
     co_return Error{code, std::move(message)};
   }

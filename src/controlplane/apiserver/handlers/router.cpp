@@ -184,7 +184,7 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
   Result<FlowControl::Seat> seat = FlowControl::Seat();
   if (c->info.verb == "watch") seat = co_await acquire_seat(&flow_control_, c.get());
   using Kind = TenantRequests::Kind;
-  const Kind kind = c->info.subresource == "proxy" ? Kind::proxy : Kind::stream;
+  const Kind kind = c->info.verb == "watch" ? Kind::watch : Kind::relayed;
   const auto lease = seat ? tenant_requests_.admit(c->user->name, kind) : seat.error();
   if (!lease) {
     metrics_.record_termination(429);

@@ -11,14 +11,20 @@ bool is_cluster_component(const std::string& user) {
          user != "system:anonymous";
 }
 
-bool has_room(TenantRequests::Kind kind, std::size_t in_progress) {
+Result<void> check_room(TenantRequests::Kind kind, std::size_t in_progress) {
   using Kind = TenantRequests::Kind;
   constexpr std::size_t kAlwaysOrdinary = 16, kAlwaysLongRunning = 64;
-  if (in_progress < (kind == Kind::ordinary ? kAlwaysOrdinary : kAlwaysLongRunning)) return true;
-  // A backend may answer all of these at once, long after they were admitted.
-  constexpr std::size_t kBytesPerProxied = 1U << 20U;
-  if (kind == Kind::proxy && in_progress >= MemoryMonitor::limit() / kBytesPerProxied) return false;
-  return MemoryMonitor::available() >= MemoryMonitor::limit() / 8;
+  if (in_progress < (kind == Kind::ordinary ? kAlwaysOrdinary : kAlwaysLongRunning)) return {};
+  // A pod may send to all of these at once, long after they were admitted. The quota of its node
+  // does not help if that node has more memory than this server.
+  constexpr std::size_t kBytesPerRelayed = 1U << 20U;
+  if (kind == Kind::relayed && in_progress >= MemoryMonitor::limit() / kBytesPerRelayed) {
+    return Error{Code::too_many_requests,
+                 "failed to open a stream: this user has too many log, exec, attach, port-forward "
+                 "and proxied requests for the server's memory; close some"};
+  }
+  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) return low_memory_error();
+  return {};
 }
 
 }  // namespace
@@ -26,7 +32,7 @@ bool has_room(TenantRequests::Kind kind, std::size_t in_progress) {
 Result<TenantRequests::Lease> TenantRequests::admit(const std::string& user, Kind kind) {
   if (is_cluster_component(user)) return Lease();
   const auto entry = counts_.try_emplace({kind, registry::tenant_of(user)}).first;
-  if (!has_room(kind, entry->second)) return low_memory_error();
+  SKIFF_CHECK(check_room(kind, entry->second));
   return Lease(counts_, entry);
 }
 

@@ -18,7 +18,8 @@ namespace skiff::apiserver {
 class TenantRequests {
  public:
   // Each is counted separately, so that a client's watches do not keep it from writing.
-  enum class Kind : std::uint8_t { ordinary, stream, proxy };
+  // Logs, exec, attach, port-forward and proxied requests are `relayed`.
+  enum class Kind : std::uint8_t { ordinary, watch, relayed };
 
  private:
   using Counts = std::map<std::pair<Kind, std::string>, std::size_t>;

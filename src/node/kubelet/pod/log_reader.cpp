@@ -16,7 +16,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::size_t kChunk = 64 << 10;
+// A stream that is not read holds several of these, in the kubelet and in the API server.
+constexpr std::size_t kChunk = 16 << 10;
 
 struct Line {
   std::string_view time;

@@ -8,7 +8,6 @@
 #include "skiff/lib/base/accounts.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/http/body_guard.hpp"
 #include "skiff/lib/http/query_flag.hpp"
 #include "spec/container_config.hpp"
 #include "stats/stats.hpp"
@@ -289,23 +288,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   // These may be large, and a stream can last long.
   status.reset();
   found = {};
-  http::Response head = http::Response::make(200, "text/plain", {});
-  head.no_write_timeout = true;
-  if (!co_await exchange.start(std::move(head))) co_return;
-  const http::AbortIfCanceled guard(exchange);
-  auto running = [runtime = &runtime_, id] {
-    const auto current = runtime->container_status(id);
-    return current && current->state != runtime::ContainerState::exited;
-  };
-  auto write = [out = &exchange](std::string text) -> Task<bool> {
-    const Result<void> sent = co_await out->write({std::move(text)});
-    co_return sent.has_value();
-  };
-  const Result<void> done = co_await read_log(env_, path, *options, std::move(running), write);
-  if (!done) {
-    log::warn("kubelet", "failed to read container log", {{"pod", name}, {"error", done.error()}});
-    exchange.abort();
-  }
+  co_await streams_.send_log({ns, name}, id, path, *options, &exchange);
 }
 
 }  // namespace skiff::kubelet

@@ -18,7 +18,7 @@ Result<Shares::Lease> StreamQuota::reserve(std::size_t bytes) {
     return Error{
         Code::too_many_requests,
         "failed to open a stream: namespace " + namespace_ +
-            " has too many exec, attach and port-forward streams on this node; close some"};
+            " has too many log, exec, attach and port-forward streams on this node; close some"};
   }
   lease.on_revoked([this] {
     ran_short_ = true;

@@ -1,5 +1,5 @@
-// The memory of one exec, attach or port-forward session, as a part of what the node allows for all
-// of them. It is charged to the namespace of the pod. Use only on the node's strand.
+// The memory of one log, exec, attach or port-forward stream, as a part of what the node allows for
+// all of them. It is charged to the namespace of the pod. Use only on the node's strand.
 #pragma once
 
 #include <string>
@@ -12,6 +12,8 @@ namespace skiff::kubelet {
 // and one read in each direction. A forwarded connection has two reads from the client and one from
 // the pod.
 inline constexpr std::size_t kSessionBytes = 256 * 1024, kForwardedConnectionBytes = 104 * 1024;
+// One read of the file, an incomplete line, and the output on its way to the client.
+inline constexpr std::size_t kLogBytes = 128 * 1024;
 
 class StreamQuota {
  public:

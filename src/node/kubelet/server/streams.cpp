@@ -4,7 +4,9 @@
 #include <csignal>
 
 #include "server/port_forward.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/body_guard.hpp"
 
 namespace skiff::kubelet {
 
@@ -171,14 +173,52 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
   }
-  if (PodWorker* worker = quota.ran_short() ? find_(path[1], path[2]).worker : nullptr) {
-    worker->warn(
-        "TooManyStreams",
-        "An exec, attach or port-forward stream was refused or ended: the node is short of "
-        "memory for them, and this namespace is among those with the most.");
-  }
+  warn_if_short(quota, path[1], path[2]);
   if (done && !*done && !exchange->responded()) {
     exchange->respond(stream_error_response(done->error()));
+  }
+}
+
+Task<void> NodeStreams::send_log(api::NamespacedName pod, std::string id, std::string path,
+                                 LogOptions options, http::Exchange* exchange) {
+  StreamQuota quota(env_.executor, memory_, pod.ns);
+  if (const Result<Shares::Lease> memory = quota.reserve(kLogBytes); !memory) {
+    exchange->respond(stream_error_response(memory.error()));
+  } else {
+    const std::optional<Result<void>> done = co_await race_for(
+        stream_log(std::move(id), std::move(path), options, exchange), quota.revoked());
+    if (done && !*done) {
+      log::warn("kubelet", "failed to read container log",
+                {{"pod", pod.name}, {"error", done->error()}});
+    }
+    if (!done || !*done) exchange->abort();
+  }
+  warn_if_short(quota, pod.ns, pod.name);
+}
+
+Task<Result<void>> NodeStreams::stream_log(std::string id, std::string path, LogOptions options,
+                                           http::Exchange* exchange) {
+  http::Response head = http::Response::make(200, "text/plain", {});
+  head.no_write_timeout = true;
+  if (!co_await exchange->start(std::move(head))) co_return Result<void>();
+  const http::AbortIfCanceled guard(*exchange);
+  auto running = [runtime = &runtime_, id] {
+    const auto current = runtime->container_status(id);
+    return current && current->state != runtime::ContainerState::exited;
+  };
+  auto write = [exchange](std::string text) -> Task<bool> {
+    const Result<void> sent = co_await exchange->write({std::move(text)});
+    co_return sent.has_value();
+  };
+  co_return co_await read_log(env_, std::move(path), options, std::move(running), write);
+}
+
+void NodeStreams::warn_if_short(const StreamQuota& quota, const std::string& ns,
+                                const std::string& pod) {
+  if (PodWorker* worker = quota.ran_short() ? find_(ns, pod).worker : nullptr) {
+    worker->warn("TooManyStreams",
+                 "A log, exec, attach or port-forward stream was refused or ended: the node is "
+                 "short of memory for them, and this namespace is among those with the most.");
   }
 }
 

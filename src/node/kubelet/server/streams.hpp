@@ -1,4 +1,4 @@
-// The kubelet's streaming endpoints: exec, attach and port-forward over WebSocket or SPDY/3.1.
+// The kubelet's streams: logs, and exec, attach and port-forward over WebSocket or SPDY/3.1.
 //
 //   /exec/NAMESPACE/POD/CONTAINER?command=C&command=ARG&input=1&output=1&error=1&tty=1
 //   /attach/NAMESPACE/POD/CONTAINER?input=1&output=1&error=1&tty=1
@@ -8,6 +8,7 @@
 #include <functional>
 #include <string>
 
+#include "pod/log_reader.hpp"
 #include "pod/worker.hpp"
 #include "server/remote_command.hpp"
 #include "server/stream_quota.hpp"
@@ -31,8 +32,14 @@ class NodeStreams {
 
   // Answers a request for one of these paths.
   Task<void> handle(http::Request request, http::Exchange* exchange);
+  // Answers with the log in the file `path`, of the container `id` of that pod.
+  Task<void> send_log(api::NamespacedName pod, std::string id, std::string path, LogOptions options,
+                      http::Exchange* exchange);
 
  private:
+  Task<Result<void>> stream_log(std::string id, std::string path, LogOptions options,
+                                http::Exchange* exchange);
+  void warn_if_short(const StreamQuota& quota, const std::string& ns, const std::string& pod);
   Task<Result<void>> command(http::Request request, http::Exchange* exchange, StreamQuota* quota,
                              std::string id, bool exec);
   Task<Result<void>> forward(http::Request request, http::Exchange* exchange, StreamQuota* quota,
