@@ -102,6 +102,9 @@ bool has_overlong_count(std::string_view text) {
   return text.starts_with('{') && re2::RE2::Consume(&rest, repetition);
 }
 
+// Replaces what only RE2 accepts.
+constexpr std::string_view kInvalidEscape = "\\y";
+
 }  // namespace
 
 std::string re2_spelling(std::string_view pattern) {
@@ -118,7 +121,7 @@ std::string re2_spelling(std::string_view pattern) {
         replacement = unicode_class(braces ? rest.substr(3, length - 4) : rest.substr(2, 1),
                                     rest[1] == 'P', in_brackets);
     } else if (rest.starts_with("\\C")) {
-      replacement = "\\y";  // which is invalid
+      replacement = kInvalidEscape;
     } else if (in_brackets) {
       if (rest.starts_with("[:"))
         length = std::max(length_through(rest, ":]", 2, kMaxName), length);
@@ -131,7 +134,7 @@ std::string re2_spelling(std::string_view pattern) {
       if (rest.substr(length).starts_with(']')) ++length;  // the first one is a member
       in_brackets = true;
     } else if (has_unicode_group_name(rest) || has_overlong_count(rest)) {
-      replacement = "\\y";
+      replacement = kInvalidEscape;
     } else if (rest.starts_with("(?<") && !rest.starts_with("(?<=") && !rest.starts_with("(?<!")) {
       length = 3;
       replacement = "(?P<";
@@ -140,6 +143,12 @@ std::string re2_spelling(std::string_view pattern) {
     rest.remove_prefix(std::min(length, rest.size()));
   }
   return out;
+}
+
+std::string go_pattern_error(std::string_view pattern, std::string re2_error) {
+  const bool is_replacement =
+      re2_error.ends_with(kInvalidEscape) && pattern.find(kInvalidEscape) == std::string_view::npos;
+  return is_replacement ? "invalid \\C, group name or repeat count" : std::move(re2_error);
 }
 
 }  // namespace skiff::api

@@ -170,7 +170,7 @@ Regex::Regex(std::string_view pattern, RegexUse use) {
     cost_ += parsing;
   }
   if (!result->ok()) {
-    error_ = "error parsing regexp: " + result->error();
+    error_ = "error parsing regexp: " + go_pattern_error(pattern, result->error());
     if (too_large()) cost_ += max_bytes_ / kBytesPerInstruction * kInstructionCost;
     max_bytes_ = error_.size();
     return;

@@ -33,6 +33,12 @@ TEST_CASE("patterns that RE2 compiles in quadratic time are invalid") {
   CHECK_FALSE(check_regex(R"(^[\pL\pN]{1,256}$)", RegexUse::route).valid);
 }
 
+TEST_CASE("an error names only what the pattern has") {
+  const auto error = [](std::string_view text) { return Regex(text, RegexUse::schema).error(); };
+  CHECK(error(R"(^\C+$)") == R"(error parsing regexp: invalid \C, group name or repeat count)");
+  CHECK(error(R"(^\y+$)") == R"(error parsing regexp: invalid escape sequence: \y)");
+}
+
 TEST_CASE("a cached pattern costs nothing, and its use selects the syntax") {
   std::size_t first = 0, second = 0;
   CHECK(Regex::cached("^cached.$", RegexUse::route, &first)->partial_match("cached\n"));
