@@ -1,5 +1,6 @@
 """Restart counts, previous logs and completed containers across reboots, and log limits under a flood."""
 import json
+import time
 import pathlib
 import shutil
 
@@ -76,6 +77,25 @@ def test_history_survives_reboots(server, api, tmp_path):
     assert container_status(api.wait_phase("job", "Succeeded"), "done")["restartCount"] == 0
     assert runs("done", "busy") == [1, 3]
     (server.files / "static/pod.json").unlink()
+
+
+@pytest.mark.isolated
+def test_a_restart_keeps_the_times_of_a_static_pod(server, api, tmp_path):
+    static = counting_pod("static", tmp_path, "until test -e /v/end; do sleep 0.2; done; rm /v/end")
+    static["metadata"]["namespace"] = api.namespace
+    (server.files / "static/pod.json").write_text(json.dumps(static))
+
+    def times(pod):
+        unchanged = [one for one in pod["status"]["conditions"] if one["type"] in ("PodScheduled", "Initialized")]
+        return pod["status"]["startTime"], {one["type"]: one["lastTransitionTime"] for one in unchanged}
+
+    before = times(api.wait_ready("static-node"))
+    server.kill()
+    time.sleep(1)  # the times are in seconds
+    server.start()
+    (tmp_path / "end").touch()
+    wait_restarted(api, "static-node", 1, "static")
+    assert times(api.get("pod", "static-node")) == before
 
 
 @pytest.mark.isolated

@@ -149,10 +149,12 @@ Task<void> StaticPods::load() {
   co_await read_manifests();
   for (const auto& [key, manifest] : manifests_) {
     api::Document<corev1::Pod> pod = manifest;
-    // Keep the start time across restarts, if the API server is reachable.
+    // Keep the times of the start and of the conditions across restarts, if the API is reachable.
     const PodPtr mirror = pods_.get(key);
     if (mirror->annotations()[kHash] == pod->uid() && mirror->status().has_start_time()) {
       pod.edit().status().set_start_time(mirror->status().start_time());
+      for (const auto condition : mirror->status().conditions())
+        pod.edit().status().conditions().add(condition);
     }
     entries_[key].pod = make_pod(std::move(pod));
   }
