@@ -2,7 +2,8 @@
 """Runs Kubernetes' end-to-end suite on a server and an agent of build/skiff or $SKIFF, and prints a table of the results.
 
 Needs root. The nodes run in namespaces without a route. They pull the test images through a proxy, or from the archives of
---images. The output directory gets e2e.log and junit_01.xml, which a CNCF submission needs, and the logs of the nodes."""
+--images. The output directory gets the logs of the nodes, and the files of a CNCF submission: e2e.log, junit_01.xml,
+README.md and PRODUCT.yaml. The empty fields of the last are for the submitter to fill in."""
 import argparse
 import collections
 import contextlib
@@ -19,6 +20,8 @@ import threading
 import urllib.parse
 import urllib.request
 from xml.etree import ElementTree
+
+import yaml
 
 import sandbox
 import tools
@@ -160,6 +163,27 @@ def print_results(report):
     return total["passed"]
 
 
+def describe_submission(output, version):
+    """Keeps the files that exist, because the submitter edits them."""
+    unknown = "vendor website_url repo_url documentation_url product_logo_url contact_email_address".split()
+    product = {"name": "skiff", "version": f"v{version}", "type": "distribution"}
+    product |= {"description": "Kubernetes in one static binary", **dict.fromkeys(unknown, "")}
+    readme = f"""# skiff {version}
+
+As root on Debian, in a checkout of this version, with the program e2e.test of the Kubernetes release:
+
+```
+./dev package
+SKIFF=build/package/skiff-linux-amd64 {shlex.join(["./dev", "conformance", *sys.argv[1:]])}
+```
+
+This starts a server and an agent in network namespaces, runs the suite, and writes these files.
+"""
+    for name, text in ("PRODUCT.yaml", yaml.safe_dump(product, sort_keys=False)), ("README.md", readme):
+        if not (output / name).exists():
+            (output / name).write_text(text)
+
+
 def main():
     options = parse_arguments()
     report = options.output / "junit_01.xml"
@@ -179,7 +203,9 @@ def main():
         for node in cluster.start().wait_for_nodes():
             wait_for_kubelet(cluster["a"], node)
         code = run_suite(cluster["a"], options)
-        print(run(SKIFF, "version").stdout.splitlines()[0])
+        version = run(SKIFF, "version").stdout.splitlines()[0]
+        print(version)
+        describe_submission(options.output, version.partition("+skiff.")[2])
         if not report.exists():
             sys.exit(f"{options.e2e_test} wrote no report; see {options.output}/e2e.log")
         if not print_results(report) and code == 0:
