@@ -29,7 +29,7 @@ Value v3_reference(const Value& holder) {
   std::string target = holder["$ref"].as_string();
   if (target.starts_with(kSchemas)) target.replace(0, kSchemas.size(), "#/schemas/");
   if (target.starts_with("#/")) target.insert(1, "/components");
-  return Value::object({{"$ref", std::move(target)}});
+  return Value::object({{"$ref", target}});
 }
 
 Value v3_schema(const Value& schema) {

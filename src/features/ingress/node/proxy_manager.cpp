@@ -151,11 +151,12 @@ struct ProxyManager final : controllers::Controller {
       config.forget_sent();
     }
     if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
-    SKIFF_CO_CHECK(co_await config.send_changes([this](ConfigFrame frame) { return send(frame); }));
+    SKIFF_CO_CHECK(
+        co_await config.send_changes([this](ConfigFrame frame) { return send(std::move(frame)); }));
     co_return co_await serve_ports();
   }
 
-  Task<Result<void>> send(const ConfigFrame& frame, int file = -1) {
+  Task<Result<void>> send(ConfigFrame frame, int file = -1) {
     return process.configure(api::encode_record(frame), file);
   }
 
