@@ -20,7 +20,6 @@ from pods import start_pods, wait_output
 pytestmark = pytest.mark.release_build
 LIMIT = 256 << 20
 SESSIONS = LIMIT // 8 // (256 << 10)  # that fit: see docs/reference/limits.md
-LOGS = 2 * SESSIONS
 # Port 81 accepts connections and never reads; port 82 first agrees to an upgrade.
 LISTENERS = r"""httpd -p 80 -h /www; busybox nc -ll -p 81 -e sleep 1000 &
 busybox nc -ll -p 82 -e sh -c 'echo -ne "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n"; exec sleep 1000'"""
@@ -172,21 +171,25 @@ def test_thousands_of_ports_are_refused(server):
 
 @pytest.mark.isolated
 def test_log_streams_are_limited(server):
-    admin = server.api.in_namespace("hostile")
+    hostile = server.api.in_namespace("hostile").as_user("hostile")
 
-    def follow(client):
-        connection = stack.enter_context(contextlib.closing(client.connect()))
-        connection.request("GET", client.path("pod", "box", subresource="log", follow="true"), headers=client.headers)
-        return connection.getresponse()
+    def send(path):
+        connection = stack.enter_context(contextlib.closing(hostile.connect()))
+        connection.request("GET", path, headers=hostile.headers)
+        return connection
+
+    def follow():
+        return send(hostile.path("pod", "box", subresource="log", follow="true")).getresponse()
 
     with contextlib.ExitStack() as stack:
-        hostile = admin.as_user("hostile")
-        *served, refused = [follow(hostile) for _ in range(LOGS + 1)]
+        *served, refused = [follow() for _ in range(SESSIONS + 1)]
         assert {response.status for response in served} == {200}
-        assert refused.status == 429 and b"this user has too many" in refused.read()
-        refused = follow(admin)  # the server has no limit for an administrator, but the node does
         assert refused.status == 429 and TOO_MANY in refused.read()
-        admin.wait_event("box", "TooManyStreams")
+        hostile.wait_event("box", "TooManyStreams")
+        # The server counts them too, together with proxied requests.
+        for _ in range((LIMIT >> 20) - SESSIONS):
+            send(hostile.path("pod", "box:81", subresource="proxy/"))
+        wait_for("the user's limit", lambda: b"this user has too many" in follow().read())
         check_others_are_served(server)
         with pytest.raises(http.client.IncompleteRead):
             served[0].read()

@@ -10,10 +10,8 @@ namespace skiff::kubelet {
 
 // Upper bounds of memory use, in bytes. A session has compression state, one SPDY control frame,
 // and one read in each direction. A forwarded connection has two reads from the client and one from
-// the pod.
+// the pod. A log stream counts as a session.
 inline constexpr std::size_t kSessionBytes = 256 * 1024, kForwardedConnectionBytes = 104 * 1024;
-// One read of the file, an incomplete line, and the output on its way to the client.
-inline constexpr std::size_t kLogBytes = 128 * 1024;
 
 class StreamQuota {
  public:

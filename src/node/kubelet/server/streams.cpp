@@ -182,7 +182,7 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange) 
 Task<void> NodeStreams::send_log(api::NamespacedName pod, std::string id, std::string path,
                                  LogOptions options, http::Exchange* exchange) {
   StreamQuota quota(env_.executor, memory_, pod.ns);
-  if (const Result<Shares::Lease> memory = quota.reserve(kLogBytes); !memory) {
+  if (const Result<Shares::Lease> memory = quota.reserve(kSessionBytes); !memory) {
     exchange->respond(stream_error_response(memory.error()));
   } else {
     const std::optional<Result<void>> done = co_await race_for(
