@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [test --full --strict-skips, fuzz --seconds 300, sim 3600, build release benchmarks]
+        command: [test --full --strict-skips, fuzz --seconds 300, sim 3600]
     runs-on: ubuntu-24.04
     container:
       image: buildpack-deps:bookworm-scm

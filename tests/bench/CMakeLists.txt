@@ -27,7 +27,12 @@ target_link_libraries(bench_allocations PRIVATE skiff_apiserver skiff_scheduler 
 foreach(symbol malloc calloc realloc aligned_alloc _Znwm _Znam _ZnwmRKSt9nothrow_t)
   target_link_options(bench_allocations PRIVATE LINKER:--wrap=${symbol})
 endforeach()
-add_custom_target(benchmarks)
+# ./dev test builds them, so that a change which breaks one fails there.
+if(CMAKE_BUILD_TYPE STREQUAL "Release")
+  add_custom_target(benchmarks ALL)
+else()
+  add_custom_target(benchmarks)
+endif()
 foreach(name store api http runtime raft scale scheduler watch allocations)
   skiff_use_pch(bench_${name})
   set_target_properties(bench_${name} PROPERTIES EXCLUDE_FROM_ALL ON)

@@ -238,13 +238,13 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
     if (auto ok = first.loop.wait(first.log->add(server)); !ok) give_up(ok.error().message);
     if (auto ok = first.loop.wait(first.log->promote(server.id)); !ok) give_up(ok.error().message);
   }
-  auto put = [&first](std::string key) -> Task<bool> {
+  auto put = [](std::string key) -> Task<bool> {
     store::Op op;
     op.key = std::move(key);
     op.value.assign(1024, 'x');
     std::vector<store::Op> ops;
     ops.push_back(std::move(op));
-    const auto done = co_await first.store->commit(std::move(ops));
+    const auto done = co_await members[0].store->commit(std::move(ops));
     co_return done.front().has_value();
   };
   (void)measure(first.loop, 1, writers, put);

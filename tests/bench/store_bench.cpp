@@ -287,8 +287,7 @@ void memory_and_ranges(int objects) {
   }
   const auto some = store->range(Range::prefix("/registry/pods/"), 100'000).value();
   start = wall_clock.now();
-  std::size_t bytes = 0;
-  for (const auto& item : some.items) bytes += store->get(item->key).value()->value.size();
+  for (const auto& item : some.items) (void)store->get(item->key).value();
   std::printf("get                            %9.0f /s\n", 1e5 / seconds_since(start));
   start = wall_clock.now();
   (void)bench.run(store->compact(store->revision()));

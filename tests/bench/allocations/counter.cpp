@@ -11,11 +11,11 @@
 
 namespace {
 
-std::size_t allocations = 0;
+std::size_t allocated_blocks = 0;
 std::size_t allocated_bytes = 0;
 
 void count(std::size_t size) {
-  ++allocations;
+  ++allocated_blocks;
   allocated_bytes += size;
 }
 
@@ -62,10 +62,10 @@ Cost measure(std::string operation, const std::function<std::function<void()>(in
   std::size_t count = 0, bytes = 0;
   for (int i = 0; i < kWarmUp + kCounted; ++i) {
     const std::function<void()> execute = prepare(i);
-    allocations = allocated_bytes = 0;
+    allocated_blocks = allocated_bytes = 0;
     execute();
     if (i < kWarmUp) continue;
-    count += allocations;
+    count += allocated_blocks;
     bytes += allocated_bytes;
   }
   return {std::move(operation), static_cast<double>(count) / kCounted,

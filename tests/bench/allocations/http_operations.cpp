@@ -73,7 +73,8 @@ void measure_http(Costs& costs) {
   costs.push_back(backend.measure_requests("http1-request"));
 
   test::Tasks tasks(loop);
-  ingress::Forwarder forwarder(loop.env, tasks.group, loop.blocking, loop.blocking, 0);
+  const serving::Report ignore = [](const api::Value&) { return true; };
+  ingress::Forwarder forwarder(loop.env, tasks.group, loop.blocking, loop.blocking, 0, ignore);
   LocalServer proxy(loop, forwarder);
   ingress::Updates<ingress::Pool> pools;
   const std::string endpoint = "127.0.0.1:" + std::to_string(backend.port());
