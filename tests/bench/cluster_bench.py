@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""A whole server, measured from outside: size, starts, time to Ready, memory, idle CPU and writes, durable creates.
-docs/reference/comparison.md has its figures."""
+"""A whole server, measured from outside: size, starts, time to Ready, memory, idle CPU and writes, durable creates."""
 import os
 import pathlib
 import re
