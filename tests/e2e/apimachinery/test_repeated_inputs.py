@@ -220,6 +220,14 @@ def test_unread_protobuf_lists_count_with_their_size(shape):
     assert check(attacker, send).peak_mib < 280
 
 
+def is_served_whole(response):
+    try:
+        response.read()
+    except CONNECTION_ERRORS:
+        return False
+    return response.status == 200
+
+
 def test_concurrent_lists_of_an_old_revision_do_not_exhaust_the_memory():
     attacker = Attacker()
 
@@ -230,7 +238,10 @@ def test_concurrent_lists_of_an_old_revision_do_not_exhaust_the_memory():
         path = attacker.api.path("cm", resourceVersion=revision, resourceVersionMatch="Exact")
         with contextlib.ExitStack() as stack:
             connections = [unread(attacker, stack, path) for _ in range(12)]
-            assert {connection.getresponse().status for connection in connections} == {200, 429}
+            responses = [connection.getresponse() for connection in connections]
+            assert {response.status for response in responses} in ({200}, {200, 429})
+            # Whether a later list is refused or an earlier one is closed depends on the speed of the disk.
+            assert not all(map(is_served_whole, responses))
 
     check(attacker, send)
 
