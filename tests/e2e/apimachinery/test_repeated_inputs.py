@@ -240,7 +240,7 @@ def test_concurrent_lists_of_an_old_revision_do_not_exhaust_the_memory():
             connections = [unread(attacker, stack, path) for _ in range(12)]
             responses = [connection.getresponse() for connection in connections]
             assert {response.status for response in responses} in ({200}, {200, 429})
-            # Whether a later list is refused or an earlier one is closed depends on the speed of the disk.
+            # The server may either refuse a later list or close an earlier one.
             assert not all(map(is_served_whole, responses))
 
     check(attacker, send)
