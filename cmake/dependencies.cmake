@@ -16,6 +16,8 @@ else()
   find_program(SKIFF_MOLD mold)
   if(SKIFF_MOLD)
     add_link_options(-fuse-ld=mold)
+    # mold writes into an existing output. Version 2.37 skips unused relocation entries, so those of the old program would remain.
+    list(PREPEND CMAKE_CXX_LINK_EXECUTABLE "<CMAKE_COMMAND> -E rm -f <TARGET>")
   endif()
 endif()
 if(SKIFF_STATIC)

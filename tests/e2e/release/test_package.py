@@ -1,5 +1,6 @@
 """The output of ./dev package is reproducible and readable by dpkg, names the libraries that were linked, and is refused while
 one of them has an update."""
+import filecmp
 import json
 import os
 import pathlib
@@ -201,6 +202,21 @@ def archives():
         found.setdefault(package, set()).add(paths[name])
     assert "libssl-dev" in found
     return found
+
+
+def test_a_link_does_not_write_into_its_previous_output(tmp_path):
+    """The linker may leave parts of that file as they were, so the program would depend on the builds before it."""
+    shim = ROOT / "build/skiff-shim"
+    if not (ROOT / "build/build.ninja").exists() or not shim.exists():
+        pytest.skip("build/ has no static build by cmake")
+    old, new, garbage = tmp_path / "old", tmp_path / "new", b"A" * shim.stat().st_size
+    old.write_bytes(garbage)
+    os.link(old, new)
+    command = output("ninja", "-C", shim.parent, "-t", "commands", "-s", shim.name).splitlines()[-1]
+    command = re.sub(r"(?<=--dependency-file=)\S+", str(tmp_path / "dependencies"), command)
+    run("sh", "-c", command.replace(f" {shim.name} ", f" {new} "), cwd=shim.parent)
+    assert filecmp.cmp(new, shim, shallow=False)
+    assert set(old.read_bytes()) == set(garbage)
 
 
 def test_the_list_has_the_libraries_of_the_link_and_no_others(archives):
