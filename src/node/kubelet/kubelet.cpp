@@ -429,23 +429,36 @@ class Kubelet::Impl {
 
   void on_pod(const PodPtr& old, const PodPtr& now) {
     if (old && (!now || now->uid() != old->uid())) {
-      if (is_finished(*old) && !started_.contains(old->uid())) update_worker(old);  // for its logs
-      const auto it = workers_.find(old->uid());
-      if (it != workers_.end()) it->second->update(nullptr);
+      if (is_finished(*old) && !started_.contains(old->uid()) && may_run_worker(old->uid())) {
+        // For its logs. The worker learns of the deletion first, because it may end within spawn().
+        PodWorker& worker = ensure_worker(old);
+        worker.update(old);
+        worker.update(nullptr);
+        start_worker(old);
+      } else if (const auto it = workers_.find(old->uid()); it != workers_.end()) {
+        it->second->update(nullptr);
+      }
       finalizing_.erase(old->uid());
     }
     if (now && (now->deleting() || !is_finished(*now))) update_worker(now);
   }
 
+  bool may_run_worker(const std::string& uid) const {
+    if (stopping_ || finalizing_.contains(uid)) return false;
+    return !shutting_down_ || context_.rejects_for_shutdown || workers_.contains(uid);
+  }
+
   // Starts the worker if necessary.
   void update_worker(const PodPtr& pod) {
-    if (stopping_ || finalizing_.contains(pod->uid())) return;
-    if (shutting_down_ && !context_.rejects_for_shutdown && !workers_.contains(pod->uid())) return;
-    const bool is_new = started_.insert(pod->uid()).second;
+    if (!may_run_worker(pod->uid())) return;
     ensure_worker(pod).update(pod);
-    if (is_new) {
-      worker_tasks_.spawn("pod " + pod->key().to_string(), run_worker(workers_.at(pod->uid())));
-    }
+    start_worker(pod);
+  }
+
+  // Does nothing if the worker has been started.
+  void start_worker(const PodPtr& pod) {
+    if (!started_.insert(pod->uid()).second) return;
+    worker_tasks_.spawn("pod " + pod->key().to_string(), run_worker(workers_.at(pod->uid())));
   }
 
   Task<void> run_worker(std::shared_ptr<PodWorker> worker) {
