@@ -14,6 +14,7 @@
 #include "pod/static_pods.hpp"
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
+#include "prober/actions.hpp"
 #include "server/node_api.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
@@ -28,23 +29,6 @@ namespace {
 constexpr Duration kNetworkTimeout = 5s;
 constexpr Duration kOrphanTimeout = 10s;
 constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
-
-http::ClientOptions probe_options() {
-  http::ClientOptions options;
-  options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
-  options.max_idle_per_host = 0;
-  options.max_header_bytes = 64 * 1024;  // thousands of probes may wait for their bodies
-  options.connect_timeout = 24h;         // each probe and hook has its own timeout
-  options.user_agent.clear();
-  return options;
-}
-
-std::shared_ptr<PeerImageMirror> make_peers(Env env, client::InformerFactory& informers,
-                                            const Options& options) {
-  if (options.upstream_cluster) return nullptr;
-  const client::TypedInformer<corev1::Node> nodes(informers);
-  return std::make_shared<PeerImageMirror>(env, nodes, options);
-}
 
 }  // namespace
 
@@ -75,9 +59,9 @@ class Kubelet::Impl {
         eviction_(
             env, options_, runtime, images, local_volumes_, node_, pressures_,
             [this] { return workers(); }, [this] { return finished_pods(); }),
-        probes_(env, probe_options()),
+        probes_(env, probe_client_options()),
         services_(informers),
-        peers_(make_peers(env, informers, options_)),
+        peers_(make_peer_mirror(env, informers, options_)),
         pod_informer_(env, client, resources::kPods, api::select_by_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
         context_{env,

@@ -104,4 +104,11 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::request_lay
   co_return Error{Code::not_found, "no other node has the layer"};
 }
 
+std::shared_ptr<PeerImageMirror> make_peer_mirror(Env env, client::InformerFactory& informers,
+                                                  const Options& options) {
+  if (options.upstream_cluster) return nullptr;
+  const client::TypedInformer<corev1::Node> nodes(informers);
+  return std::make_shared<PeerImageMirror>(env, nodes, options);
+}
+
 }  // namespace skiff::kubelet

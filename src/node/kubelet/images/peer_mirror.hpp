@@ -43,4 +43,8 @@ class PeerImageMirror {
   std::map<std::string, TimePoint> unreachable_;  // unreachable peers, skipped until this time
 };
 
+// Null in an upstream cluster. Call before `informers` starts.
+std::shared_ptr<PeerImageMirror> make_peer_mirror(Env env, client::InformerFactory& informers,
+                                                  const Options& options);
+
 }  // namespace skiff::kubelet

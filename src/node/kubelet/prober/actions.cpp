@@ -112,6 +112,16 @@ Error inconclusive(std::string message) {
   return {Code::unavailable, std::move(message), nullptr, kInconclusive};
 }
 
+http::ClientOptions probe_client_options() {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
+  options.max_idle_per_host = 0;
+  options.max_header_bytes = 64 * 1024;  // thousands of probes may wait for their bodies
+  options.connect_timeout = 24h;         // each probe and hook has its own timeout
+  options.user_agent.clear();
+  return options;
+}
+
 Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
                                          api::corev1::Container container,
                                          const std::string& address, std::string_view agent) {

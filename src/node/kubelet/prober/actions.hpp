@@ -17,6 +17,8 @@ Error inconclusive(std::string message);
 // The most that is kept of a response body or of a command's output.
 inline constexpr std::size_t kMaxProbeOutput = 10 << 10;
 
+// For the client that http_get() takes.
+http::ClientOptions probe_client_options();
 // `container` resolves a named port, and `address` is the default host. `agent` is the product in
 // the default User-Agent.
 Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
