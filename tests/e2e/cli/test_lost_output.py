@@ -39,7 +39,7 @@ class Link:
     """Relays TCP to the server until it is cut, or has delivered `budget` bytes."""
 
     def __init__(self, server, budget=1 << 60):
-        self.budget, self.delivered = budget, 0
+        self.budget, self.delivered, self.is_cut = budget, 0, False
         self.sockets = [socket.create_server(("127.0.0.1", 0))]
         port = self.sockets[0].getsockname()[1]
         config = re.sub(
@@ -53,6 +53,8 @@ class Link:
             while True:
                 pair = self.sockets[0].accept()[0], socket.create_connection(("127.0.0.1", 6443))
                 self.sockets += pair
+                if self.is_cut:  # perhaps before this pair was in the list
+                    return self.cut()
                 for ends in (*pair, False), (*pair[::-1], True):
                     threading.Thread(target=self.copy, args=ends, daemon=True).start()
 
@@ -66,6 +68,7 @@ class Link:
             target.shutdown(socket.SHUT_WR)
 
     def cut(self):
+        self.is_cut = True
         for one in self.sockets:
             with contextlib.suppress(OSError):
                 one.shutdown(socket.SHUT_RDWR)
