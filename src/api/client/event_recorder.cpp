@@ -19,6 +19,8 @@ constexpr std::size_t kMaxPending = 1000;
 constexpr std::size_t kMaxBatch = 256;
 constexpr std::size_t kMaxMessageBytes = 11U << 10U;  // a probe's output has up to 10 KiB
 constexpr Duration kBatchDelay = 20ms;  // events come in bursts: wait for the rest of the burst
+constexpr int kMaxTries = 12;           // as upstream, and so is the delay
+constexpr Duration kRetryDelay = 10s;
 constexpr Duration kSimilarWindow = 10min;
 constexpr std::size_t kMaxSimilar = 10;  // distinct messages before they are combined
 constexpr double kSpamBurst = 25;
@@ -32,6 +34,7 @@ struct Record {
   std::int64_t count = 1;
   bool created = false;
   bool pending = false;
+  int failed_tries = 0;  // of the current write
   TimePoint last{};
   Shares::Lease queued;  // its place among the pending records
 };
@@ -56,6 +59,16 @@ std::size_t max_records() {
 std::string nanos_hex(WallTime t) {
   const auto nanos = std::chrono::duration_cast<std::chrono::nanoseconds>(t.time_since_epoch());
   return fmt::format("{:x}", nanos.count());
+}
+
+// Counts the try. Upstream repeats a write that did not reach the server. A client in the server's
+// own process gets the same codes while the store has no leader.
+bool needs_retry(Record& record, const Result<ObjectPtr>& result) {
+  const bool unanswered =
+      !result && (result.error().code == Code::unavailable || result.error().code == Code::timeout);
+  if (unanswered && ++record.failed_tries < kMaxTries) return true;
+  record.failed_tries = 0;
+  return false;
 }
 
 // Builds the reference for Event.involvedObject.
@@ -263,11 +276,19 @@ Task<void> EventRecorder::State::run() {
     std::vector<std::int64_t> counts;
     for (const auto& record : taken) counts.push_back(record->count);
     const std::vector<Result<ObjectPtr>> results = co_await client->batch(std::move(writes));
+    int most_tries = 0;
     for (std::size_t i = 0; i < taken.size() && i < results.size(); ++i) {
       taken[i]->pending = false;
-      finished(taken[i], results[i]);
-      if (taken[i]->count != counts[i]) enqueue(taken[i]);
+      const bool retries = needs_retry(*taken[i], results[i]);
+      if (!retries) finished(taken[i], results[i]);
+      if (retries || taken[i]->count != counts[i]) enqueue(taken[i]);
+      most_tries = std::max(most_tries, taken[i]->failed_tries);
     }
+    if (most_tries == 0) continue;
+    // The first delay is random, so that the nodes do not all return at once.
+    Duration delay = kRetryDelay;
+    if (most_tries == 1) delay = std::chrono::milliseconds(env.random->below(kRetryDelay / 1ms));
+    co_await env.clock->sleep_for(delay);
   }
 }
 

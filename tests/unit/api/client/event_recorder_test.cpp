@@ -63,6 +63,35 @@ TEST_CASE("a long message is cut between two characters") {
   CHECK(stored.size() <= 11 * 1024);
 }
 
+TEST_CASE("an Event is written again while the server is unavailable") {
+  for (const Code code : {Code::unavailable, Code::timeout}) {
+    Fixture f;
+    for (const int count : {1, 2}) {  // its creation, and its update
+      f.api.check_admission = [&](auto, auto) { return Error{code, "no leader"}; };
+      f.recorder.event(pod("x"), "Warning", "Repaired", "a file");
+      f.loop.run(1min);
+      f.api.check_admission = nullptr;
+      f.loop.run(11s);
+      REQUIRE(f.api.all(kEvents).size() == 1);
+      CHECK((*f.api.all(kEvents)[0])["count"].as_int() == count);
+    }
+  }
+}
+
+TEST_CASE("an Event is dropped when it is refused, or after twelve tries") {
+  for (const Code code : {Code::forbidden, Code::too_many_requests, Code::unavailable}) {
+    Fixture f;
+    int tries = 0;
+    f.api.check_admission = [&](auto, auto) {
+      ++tries;
+      return Error{code, "refused by the test"};
+    };
+    f.recorder.event(pod("x"), "Warning", "Repaired", "a file");
+    f.loop.run(1h);
+    CHECK(tries == (code == Code::unavailable ? 12 : 1));
+  }
+}
+
 TEST_CASE("a repeated Event increments its count") {
   Fixture f;
   for (int i = 0; i < 3; ++i) {
