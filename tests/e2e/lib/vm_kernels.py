@@ -183,7 +183,9 @@ def a_confined_pod_has_logs_and_exec():
 
 def the_embedded_shim_is_used():
     """If it cannot be executed, skiff silently runs its own binary instead."""
-    machine.run("test $(stat -Lc %s /proc/$(pidof skiff-shim | cut -d' ' -f1)/exe) -lt $(stat -c %s /bin/skiff)")
+    # The oldest belongs to the pod "box". That of "plain" may exit at any moment.
+    shim = min(map(int, machine.run("pidof skiff-shim").split()))
+    machine.run(f"test $(stat -Lc %s /proc/{shim}/exe) -lt $(stat -c %s /bin/skiff)")
 
 
 def limits_are_enforced_and_usage_is_reported():
