@@ -179,6 +179,11 @@ constexpr Field kFields[] = {
        }
        return {};
      }},
+    {kSharedPathsField,
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       SKIFF_TRY(o.shared_paths, annotate(api::decode_record<SharedPaths>(v), f));
+       return {};
+     }},
     {"kubeReserved", add_reserved},
     {"systemReserved", add_reserved},
     {"shutdownGracePeriod", set_shutdown_period<&Options::shutdown_grace>},

@@ -20,6 +20,7 @@
 #include "skiff/api/pod_security.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/tls.hpp"
+#include "skiff/node/kubelet/shared_paths.hpp"
 #include "skiff/node/network/pod_network.hpp"
 #include "skiff/node/network/policies.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -103,6 +104,7 @@ struct Options {
   std::int64_t pod_pids_limit = -1;  // -1: none
   // Quantities for "cpu" and "memory" that the node reports instead of the machine's.
   std::map<std::string, std::string> capacity;
+  SharedPaths shared_paths;
   bool seccomp_default = false;             // containers without a profile get RuntimeDefault
   std::vector<std::string> unsafe_sysctls;  // allowed names with dots, and prefixes that end in "*"
   // The Pod Security level that the node enforces itself. Above `privileged`, it does not trust the
@@ -132,6 +134,8 @@ struct Options {
   bool autonomous = false;
   // A container whose registry is unreachable restarts with the image that it ran last.
   bool reuse_last_image = false;
+  // A container restarts with the image that it ran last even if its pull policy is Always.
+  bool always_keep_last_image = false;
   // The cluster has no skiff servers, so the node has only the permissions of upstream's kubelet.
   // It then has no local-path volumes, and does not exchange image layers with other nodes.
   bool upstream_cluster = false;

@@ -10,6 +10,7 @@
 #include "skiff/lib/linux/system.hpp"
 #include "spec/container_config.hpp"
 #include "volumes/layout.hpp"
+#include "volumes/shared_paths.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -145,7 +146,8 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
   }
   // `pod` keeps the views valid.
   auto prepare = [pod, from_api, in_memory, claims, host_paths, mounts = container->mounts,
-                  rootfs = container->rootfs,
+                  rootfs = container->rootfs, shared = options_.shared_paths,
+                  data_dir = root_.substr(0, root_.rfind('/') + 1),
                   usage = state_account_.usage(pod->uid())]() -> Result<NestedMounts> {
     for (const auto source : host_paths) SKIFF_CHECK(ensure_host_path(source));
     for (const ReadyVolume& claim : claims) {
@@ -162,6 +164,8 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     runtime::ContainerConfig config;
     config.mounts = mounts;
     config.rootfs = rootfs;
+    for (runtime::Mount& mount : config.mounts)
+      SKIFF_CHECK(apply_shared_paths(shared, data_dir, mount));
     return make_nested_mounts(from_api, in_memory, std::move(config), usage);
   };
   SKIFF_CO_TRY(

@@ -21,6 +21,7 @@
 #include "volumes/layout.hpp"
 #include "volumes/local_volumes.hpp"
 #include "volumes/released_volumes.hpp"
+#include "volumes/shared_paths.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -363,7 +364,9 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
   std::optional<int> mode;
   if (!block && (unused || creates)) mode = provisioned ? 0777 : 0755;
-  auto work = [=, storage = storage_dir_of(options_, *volume)]() -> Result<Requirement> {
+  auto work = [=, storage = storage_dir_of(options_, *volume),
+               shared = options_.shared_paths]() -> Result<Requirement> {
+    SKIFF_CHECK(check_not_withheld(shared, path.str()));
     if (unused) SKIFF_CHECK(ensure_path(storage, 0700));
     if (own) restrict_storage_dir(storage);  // its disk may have been mounted after the start
     if (own) SKIFF_CHECK(restore_volume(storage, *volume));
