@@ -9,20 +9,26 @@ namespace {
 
 constexpr const char* kBashCompletion = R"sh(_skiff() {
   local skiff=${COMP_WORDS[0]} command=${COMP_WORDS[1]} word=${COMP_WORDS[COMP_CWORD]} found=
-  local before=${COMP_WORDS[COMP_CWORD-1]} named='^(up|pause|resume|stop|start|down|open|status)$'
+  local name before=${COMP_WORDS[COMP_CWORD-1]}
+  local named='^(up|pause|resume|stop|start|down|open|status)$'
   if [[ $COMP_CWORD == 1 || ($COMP_CWORD == 2 && $command == help) ]]; then
-    found="help $("$skiff" help all | sed -nE 's/^  skiff ([a-z]+).*/\1/p')"
+    found=$(echo help; "$skiff" help all | sed -nE 's/^  skiff ([a-z]+).*/\1/p')
   elif [[ $word == -* ]]; then
     found=$("$skiff" "$command" --help 2>/dev/null | sed -nE 's/^  (-., |    )(--[^ ]+).*/\2/p')
   elif [[ $before == --context ]]; then
-    found=$("$skiff" kubectl config get-contexts 2>/dev/null | sed -nE '2,$s/^[* ]*([^ ]+).*/\1/p')
+    found=$("$skiff" kubectl config get-contexts -o name 2>/dev/null)
   elif [[ $before == --cluster || ($before != -* && $command =~ $named) ]]; then
     found=$("$skiff" ls -o name)
-  elif [[ $COMP_CWORD == 2 ]]; then
+  elif [[ $COMP_CWORD == 2 && $command != *[!a-z-]* ]]; then
     found=$("$skiff" "$command" --help 2>/dev/null |
       sed -nE "s/^(usage:)? *skiff $command ([a-z]+).*/\2/p")
   fi
-  COMPREPLY=($(compgen -W "$found" -- "$word"))
+  # compgen -W would run the substitutions in a name, and the shell inserts a reply unquoted.
+  COMPREPLY=()
+  while IFS= read -r name; do
+    [[ -n $name && $name == "$word"* ]] && COMPREPLY+=("$(printf %q "$name")")
+  done <<<"$found"
+  return 0
 }
 complete -o default -F _skiff skiff
 )sh";

@@ -303,6 +303,24 @@ def test_completion_runs_no_names(server):
     assert not os.path.exists("canary")
 
 
+@pytest.mark.parametrize(
+    "shell, complete",
+    [("bash", """_skiff; printf '%s\\n' "${COMPREPLY[@]}" """), ("zsh", "compgen -F _skiff")],
+    ids=["bash", "zsh"],
+)
+def test_completion_quotes_contexts(tmp_path, shell, complete):
+    names = ["$(>canary)", "`>canary`", "two words", "*"]
+    config = tmp_path / "kubeconfig"
+    config.write_text(json.dumps({"contexts": [{"name": name, "context": {}} for name in names]}))
+    setup = "autoload -U compinit; compinit -u; " if shell == "zsh" else ""
+    setup += 'source <("$0" completion %s); COMP_WORDS=("$0" status --context ""); COMP_CWORD=3; ' % shell
+    env = dict(os.environ, KUBECONFIG=str(config), HOME=str(tmp_path))
+    replies = run(shell, "-c", setup + complete, SKIFF, env=env, cwd=tmp_path).stdout.splitlines()
+    assert not (tmp_path / "canary").exists()
+    inserted = run(shell, "-c", "printf '%s\\n' " + " ".join(replies), cwd=tmp_path).stdout.splitlines()
+    assert sorted(inserted) == sorted(names)
+
+
 def start_proxy(program, flags=""):
     """Returns its port."""
     process = subprocess.Popen(command(program, f"proxy --port=0 {flags}"), stdout=subprocess.PIPE, text=True)
