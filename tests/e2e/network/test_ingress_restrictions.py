@@ -27,6 +27,12 @@ RESTRICTING = {
     "ingress.kubernetes.io/auth-url": "http://a",
     "traefik.frontend.auth.basic": "a:b",
     "haproxy.org/allow-list": "203.0.113.0/24",
+    "higress.io/blacklist-source-range": "203.0.113.0/24",
+    "zalando.org/skipper-filter": 'basicAuth("/etc/htpasswd")',
+    "ingress.citrix.com/auth_crd": "users",
+    "ingress.appscode.com/auth-type": "basic",
+    "bunkerweb.io/USE_AUTH_BASIC": "yes",
+    "k8s.ngrok.com/traffic-policy": "login",
 }
 IGNORED = {
     NGINX + "proxy-buffer-size": "8k",
@@ -34,6 +40,8 @@ IGNORED = {
     NGINX + "upstream-vhost": "$service_name",
     NGINX + "enable-modsecurity": "false",
     TRAEFIK + "router.entrypoints": "web, websecure",
+    "higress.io/timeout": "5",
+    "gateway.example.com/auth-url": "http://a",
 }
 ADDRESS = "192.0.2.10"
 K3S_SETTINGS = """
@@ -155,6 +163,11 @@ def test_restricted_ingresses_are_refused(server, api, fallback):
 
 def test_another_controllers_ingress_gets_no_warning(api):
     assert not create_with_warnings(api, ingress("foreign", AUTH, ingressClassName="other"))
+
+
+def test_annotations_of_other_tools_get_no_warning(api):
+    annotations = {"example.com/author": "a", "helm.sh/resource-policy": "keep", "cert-manager.io/issuer": "a"}
+    assert not create_with_warnings(api, ingress("tools", annotations))
 
 
 def test_other_annotations_are_named(server, api):

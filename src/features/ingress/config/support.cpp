@@ -35,10 +35,16 @@ constexpr std::string_view kDisabledWhenFalse =
 // Ingresses written for other controllers reach the built-in proxy through the default class.
 constexpr std::string_view kOtherControllers =
     "*.ingress.kubernetes.io *haproxy* *konghq.com projectcontour.io k8s.apisix.apache.org "
-    "ingress.pomerium.io";
+    "ingress.pomerium.io higress.io zalando.org ingress.citrix.com ingress.appscode.com "
+    "bunkerweb.io *.ngrok.com";
 constexpr std::string_view kRestrictingAnnotations =
     "*auth* allow* *whitelist* *blacklist* *blocklist* *deny* *cidrs *snippet* *waf* plugin* "
-    "policy security-groups client-ca";
+    "policy traffic-policy security-groups client-ca *client-cert* *mtls* *jwt* *oidc* "
+    "*antibot* *greylist* skipper-filter skipper-predicate skipper-routes *responder* modules";
+// Names that get a warning under any other prefix.
+constexpr std::string_view kAccessControlWords =
+    "*auth *auth-* *auth_* *auth.* *authenticat* *authoriz* *allowlist* *allow-list* *whitelist* "
+    "*blacklist* *blocklist* *deny* *cidr* *source-range* *client-cert* *mtls* *waf*";
 
 constexpr const char* kNoParameters = "no kind of parameters is supported";
 
@@ -157,6 +163,8 @@ UnsupportedSettings unsupported_in_ingress(networkingv1::Ingress ingress) {
           .insert(key);
     } else if (key == "kubernetes.io/ingress.allow-http" && value != "true") {
       out.restricting.insert(key);
+    } else if (matches_pattern_list(kAccessControlWords, name)) {
+      out.ignored.insert(key);  // its owner need not be an Ingress controller, so it is served
     }
   }
   return out;
