@@ -30,6 +30,7 @@ jobs:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+        fetch-depth: 0  # tests/lint needs the history to tell which files are new
     - uses: actions/cache@v4
       with:
         path: /tmp/ccache
