@@ -3,6 +3,7 @@
 optimization. The profile is written to build/optimized/skiff.profile. See docs/decisions/0092-profile-guided-optimization.md."""
 import argparse
 import concurrent.futures
+import hashlib
 import json
 import os
 import pathlib
@@ -12,11 +13,13 @@ import shutil
 import subprocess
 import sys
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
+SCRIPT = pathlib.Path(__file__).resolve()
+ROOT = SCRIPT.parents[1]
 BUILD = ROOT / "build"
 # Clang identifies a file-local function by the path of its unit, so the paths of units are relative to BUILD.
 OUTPUT = pathlib.Path("optimized")
 BINARY, PROFILE, MERGED = OUTPUT / "skiff", OUTPUT / "skiff.profile", OUTPUT / "merged.profdata"
+INPUTS = OUTPUT / "inputs.sha256"
 MODULES = re.compile(r"CMakeFiles/skiff_(base|http|api|store|client|registry|apiserver)\.dir/(unity|src)/")
 WORKLOADS = (
     "training.py",
@@ -78,11 +81,9 @@ def main():
     given = parser.parse_args().profile
     counts = pathlib.Path(given).read_bytes() if given else None
     os.chdir(BUILD)
-    if (
-        not given
-        and PROFILE.exists()
-        and all(os.path.getmtime(PROFILE) > os.path.getmtime(f) for f in ("skiff", __file__))
-    ):
+    # No two recordings are equal, so a new one would replace a binary that may have been checked.
+    inputs = hashlib.sha256(pathlib.Path("skiff").read_bytes() + SCRIPT.read_bytes()).hexdigest()
+    if not given and PROFILE.exists() and INPUTS.exists() and INPUTS.read_text() == inputs:
         return
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir()
@@ -100,6 +101,7 @@ def main():
     run("strip", BINARY)
     if not given:
         run_workloads()  # as a smoke test
+    INPUTS.write_text(inputs)
     # Written last, because it marks the directory as complete.
     MERGED.rename(PROFILE)
 
