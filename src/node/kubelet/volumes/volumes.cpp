@@ -16,6 +16,7 @@
 #include "skiff/lib/linux/mount_attributes.hpp"
 #include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/node/kubelet/memory_dir.hpp"
 #include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet {
@@ -156,6 +157,7 @@ VolumeManager::ReadyVolume VolumeManager::from_spec(corev1::Pod pod, corev1::Vol
 }
 
 void VolumeManager::adopt(corev1::Pod pod) {
+  adopted_.insert(pod.uid());
   VolumeUse use;  // an ephemeral container may still be waiting for its volumes
   use.add(pod.spec().init_containers());
   use.add(pod.spec().containers());
@@ -295,8 +297,11 @@ Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume v
   }
   auto write = [path = from_spec(*pod, volume).path, files = std::move(content.files),
                 group = fs_group_of(*pod), usage, now = env_.clock->wall(),
+                is_adopted = adopted_.contains(pod->uid()), memory = memory_root_, pod,
                 top = (is_in_memory(type) ? memory_root_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
+    if (!is_adopted)
+      SKIFF_CHECK(remove_pod_from_disk(memory, pod->uid()));  // nothing has them open
     SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
     SKIFF_CHECK(write_atomically(path, files, group, now, usage));
     return link_volume(path, visible);
@@ -525,6 +530,7 @@ void VolumeManager::forget(const std::string& uid) {
   certificates_.forget(uid);
   ready_.erase(uid);
   written_.erase(uid);
+  adopted_.erase(uid);
   state_account_.forget(uid);
   claims_in_use_.erase(uid);
   objects_.release(uid);
@@ -540,9 +546,9 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   // A call in progress could still mount a volume in the directory that is being removed.
   SKIFF_CO_CHECK(co_await calls_.drain(uid + " ", kVolumeCallTimeout));
   co_return co_await isolated(
-      "remove " + uid,
-      [path = pod_directory(uid), memory = memory_root_ + "/pods/" + uid]() -> Result<void> {
-        SKIFF_CHECK(remove_tree(memory));
+      "remove " + uid, [path = pod_directory(uid), memory = memory_root_, uid]() -> Result<void> {
+        SKIFF_CHECK(remove_pod_from_disk(memory, uid));
+        SKIFF_CHECK(remove_tree(memory + "/pods/" + uid));
         return remove_tree(path);
       });
 }

@@ -1,7 +1,7 @@
 // The node's volume manager: directories under ROOT/pods/UID/volumes, filled from the API as
 // needed. Volumes that may hold Secrets or tokens are kept in memory, as upstream does: under
-// MEMORY/pods/UID/volumes, a directory on a tmpfs. (Not a tmpfs of its own per volume: a mount
-// would not be seen by a server that is restarted in another mount namespace.)
+// MEMORY/pods/UID/volumes, a directory on a tmpfs (memory_dir.hpp). (Not a tmpfs of its own per
+// volume: a mount would not be seen by a server that is restarted in another mount namespace.)
 //
 // configMap, secret, downwardAPI and projected volumes are written atomically (a new directory,
 // then one rename of the ..data link), so that a container sees all of a change or nothing of it,
@@ -209,6 +209,7 @@ class VolumeManager {
   const std::string memory_root_ = options_.memory_dir.empty() ? root_ : options_.memory_dir;
   CsiVolumes* csi_ = nullptr;
   std::map<std::string, std::set<api::NamespacedName>> claims_in_use_;  // by pod UID
+  std::set<std::string> adopted_;                                       // the UIDs from adopt()
   // What a pod has in its volumes from the API.
   struct Written {
     std::map<std::string, std::uint64_t> in_memory;  // bytes, by volume

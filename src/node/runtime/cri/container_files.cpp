@@ -150,6 +150,17 @@ Result<void> make_cgroup(const ContainerContext& s, const oci::Spec& config) {
   return s.cgroups->set_devices(group, config.device_rules);
 }
 
+// `bytes` is all that the container needs in the state directory.
+Result<void> write_config(const ContainerContext& s, const std::string& bundle,
+                          std::string_view json, std::size_t bytes) {
+  SKIFF_CHECK(make_directories(s.layout.configs(), 0700));
+  SKIFF_CHECK(check_state_space(s.layout.configs(), bytes, s.state_usage));
+  const std::string file = s.layout.config(s.id), link = bundle + "/config.json";
+  SKIFF_CHECK(write_text(file, json));
+  if (::symlink(file.c_str(), link.c_str()) == 0) return {};
+  return errno_error(errno, "failed to create " + link);
+}
+
 Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
                                            const std::string& dir) {
   OciInputs in;
@@ -200,8 +211,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   ContainerConfig kept = s.config;
   drop_process(kept);
   const std::size_t bytes = json.size() + api::record_json(kept).size();  // with container.json
-  SKIFF_CHECK(check_state_space(dir, bytes, s.state_usage));
-  SKIFF_CHECK(write_text(dir + "/config.json", json));
+  SKIFF_CHECK(write_config(s, dir, json, bytes));
   SKIFF_CHECK(make_cgroup(s, config));
   PreparedContainer out;
   out.state_bytes = bytes;
@@ -272,6 +282,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
   SKIFF_CHECK(cgroups.remove(group));
   run_poststop_hooks(dir, id);
   SKIFF_CHECK(remove_all(layout.layer(id)));
+  SKIFF_CHECK(remove_all(layout.config(id)));
   return remove_all(dir);
 }
 

@@ -28,6 +28,12 @@ struct Layout {
   std::string container(const std::string& sandbox_id, const std::string& id) const {
     return containers(sandbox_id) + "/" + id;
   }
+  // What the containers' config.json link to. An environment holds Secrets, so they are beside the
+  // Secret volumes, in the part of the state directory that the node keeps in memory.
+  std::string configs() const { return state_dir + "/volumes/containers"; }
+  std::string config(const std::string& container_id) const {
+    return configs() + "/" + container_id;
+  }
   std::string userns_path(const std::string& id) const { return sandbox(id) + "/users"; }
   // "cni-UUID", as containerd names them. The UUID starts with a hash that identifies the instance.
   std::string netns(const std::string& id) const;

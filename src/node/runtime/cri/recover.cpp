@@ -149,6 +149,9 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
   for (const auto& id : files::list_or_empty(layout.writable_layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
+  for (const auto& id : files::list_or_empty(layout.configs())) {
+    if (!containers.contains(id)) log_failure(remove_all(layout.config(id)));
+  }
   for (const auto& id : files::list_or_empty(layout.all_shared_files())) {
     if (!sandboxes.contains(id)) log_failure(remove_all(layout.shared_files(id)));
   }
