@@ -18,6 +18,7 @@
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/node/kubelet/memory_dir.hpp"
 #include "volumes/csi_volumes.hpp"
+#include "volumes/shared_paths.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -235,7 +236,9 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
     const auto source = volume.host_path();
     // `pod` keeps the view valid.
     SKIFF_CO_CHECK(co_await isolated("hostPath " + source.type().str() + " " + source.path(),
-                                     [pod, source] { return ensure_host_path(source); }));
+                                     [pod, source, shared = options_.shared_paths] {
+                                       return prepare_host_path(shared, source);
+                                     }));
   } else {
     SKIFF_CO_CHECK(co_await set_up_from_api(pod, volume, sources, budget));
   }
