@@ -30,6 +30,7 @@
 #include "peers.hpp"
 #include "requests.hpp"
 #include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/history_erasure.hpp"
 #include "storage/disk_queue.hpp"
 #include "storage/entry_window.hpp"
 #include "storage/inner_log.hpp"
@@ -37,7 +38,7 @@
 
 namespace skiff::raft {
 
-class RaftLogImpl final : public RaftLog {
+class RaftLogImpl final : public RaftLog, public store::ErasableLog {
  public:
   RaftLogImpl(Env env, RaftOptions options);
   ~RaftLogImpl() override;
@@ -64,6 +65,9 @@ class RaftLogImpl final : public RaftLog {
   Task<std::vector<Result<store::Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<store::Revision>> barrier() override;
   Task<Result<void>> replace(Recovered at, std::vector<store::Record> state) override;
+
+  // store::ErasableLog
+  Task<Result<void>> erase_versions(store::Erasures erasures, store::FileRewrite rewrite) override;
 
   // RaftLog
   RaftStatus status() const override;

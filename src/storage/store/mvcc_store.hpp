@@ -14,6 +14,7 @@
 #include "index.hpp"
 #include "pager.hpp"
 #include "skiff/lib/base/owner_check.hpp"
+#include "skiff/storage/store/history_erasure.hpp"
 #include "skiff/storage/store/store.hpp"
 #include "skiff/storage/store/transaction.hpp"
 #include "watch_dispatcher.hpp"
@@ -92,6 +93,8 @@ class MvccStore final : public Store {
   }
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
+  Task<Result<void>> erase_history(Erasures erasures, FileRewrite rewrite);
+  ErasableLog* erasable_log() const { return dynamic_cast<ErasableLog*>(log_.get()); }
   Task<void> page_out() override {
     check_owner(env_.executor);
     return pager_.page_out();

@@ -14,6 +14,7 @@
 #include "history_floors.hpp"
 #include "skiff/lib/base/accounts.hpp"
 #include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/history_erasure.hpp"
 #include "skiff/storage/store/repair.hpp"
 #include "sqlite/sqlite_base.hpp"
 #include "sqlite/sqlite_reader.hpp"
@@ -93,6 +94,8 @@ class SqliteFile final : private Connection {
   enum class RemainingWork { nothing, space, versions };
   // Runs one bounded step, which becomes durable with the next append.
   Result<RemainingWork> compact_step(WallTime now);
+  // See ErasableLog. Fails with unavailable if another connection is reading.
+  Result<void> erase_versions(const Erasures& erasures, FileRewrite rewrite, WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
   // Returns true once vacuuming has freed enough pages for a checkpoint to truncate the file.
@@ -246,6 +249,10 @@ class SqliteFile final : private Connection {
   int thin_block(const StoredBlock& block, HistoryChange& change, std::int64_t& work);
   int rewrite_block(std::int64_t position, const std::vector<BlockEntry>& kept,
                     HistoryChange& change);
+
+  Result<bool> erase_from_blocks(const Erasures& erasures);
+  Result<void> rebuild();
+  Result<void> restart_wal();
 
   bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
   bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;

@@ -37,7 +37,7 @@ Task<void> stop_when_cancelled(Executor executor, std::stop_source stop) {
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
-class SqliteLog final : public RepairableLog {
+class SqliteLog final : public RepairableLog, public ErasableLog {
  public:
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk,
             std::optional<RepairOptions> repair)
@@ -202,6 +202,16 @@ class SqliteLog final : public RepairableLog {
       }
     }
     co_return Result<void>();
+  }
+
+  Task<Result<void>> erase_versions(Erasures erasures, FileRewrite scope) override {
+    auto job = [this, erasures = std::move(erasures), scope, wall = env_.clock->wall()] {
+      Result<void> outcome;
+      run_and_wait(reader_thread_, [&] { outcome = file_->erase_versions(erasures, scope, wall); });
+      note_if_damage(outcome);
+      return outcome;
+    };
+    co_return co_await writer_thread_.run(std::move(job));
   }
 
   Task<Result<void>> close() override {
