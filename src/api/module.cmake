@@ -61,4 +61,4 @@ if(SKIFF_HOT_OPTIONS)
     ${CMAKE_CURRENT_BINARY_DIR}/unity/api.apply.cxx PROPERTIES
     COMPILE_OPTIONS "-mllvm=-inline-threshold=250;-mllvm=-inlinehint-threshold=325")
 endif()
-list(APPEND separate apply codec/json_read.cpp codec/json_index.cpp)
+list(APPEND separate apply config codec/json_read.cpp codec/json_index.cpp)

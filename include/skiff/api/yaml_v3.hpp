@@ -9,8 +9,4 @@ namespace skiff::api {
 // wherever they are, and that this does not count as a duplicate.
 Result<Value> parse_yaml_v3(std::string_view text, std::vector<std::string>* duplicate_fields);
 
-// The same, as go-yaml v3 reads into strings: `yes`, `010` and `1.10` stay as they were written.
-Result<Value> parse_yaml_v3_as_text(std::string_view text,
-                                    std::vector<std::string>* duplicate_fields);
-
 }  // namespace skiff::api

@@ -10,8 +10,10 @@
 #include <unordered_map>
 
 #include "codec/json_text.hpp"
+#include "codec/yaml_located.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "field_reports.hpp"
+#include "skiff/api/config_file.hpp"
 #include "skiff/api/request_text.hpp"
 #include "skiff/api/utf8.hpp"
 #include "skiff/api/value.hpp"
@@ -40,8 +42,8 @@ std::size_t expansion_cost(const Value& v) {
 
 // In go-yaml v2, `<<` sets its keys where it stands, like any other entry. In v3 and in YAML's
 // specification, it only adds the keys that the mapping lacks.
-// v3_text also reads untagged scalars, except null, as the strings that were written.
-enum class Dialect : std::uint8_t { v2, v3, v3_text };
+// `located` is v3 with a LocatedNode in place of each value.
+enum class Dialect : std::uint8_t { v2, v3, located };
 
 // Upstream converts through JSON, where 1.0 is written as 1 and becomes an integer.
 Value as_read_from_json(Value v) {
@@ -88,6 +90,7 @@ class Reader {
     bool has_key = false;
     bool merging = false;  // the value to come belongs to `<<`
     std::string key;
+    std::size_t line = 0;
     std::size_t key_line = 0;
     std::vector<Value> merges;
   };
@@ -101,7 +104,9 @@ class Reader {
   Result<void> scalar(const yaml_event_t& event);
   Result<void> alias(const yaml_event_t& event);
   Result<YamlScalar> resolve(const yaml_event_t& event) const;
-  Result<void> complete(const yaml_event_t& event, std::string anchor, YamlScalar node);
+  Result<void> complete(const yaml_event_t& event, std::string anchor, YamlScalar node,
+                        std::size_t line);
+  Value value_of(YamlScalar node, std::size_t line) const;
   Result<void> take_key(const yaml_event_t& event, const YamlScalar& node);
   Result<void> take_merge(const yaml_event_t& event, Value v);
   void set_member(Frame& frame, std::string_view key, Value v);
@@ -130,10 +135,13 @@ Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::strin
                                text.size());
 }
 
-// Matches go-yaml's line numbers, which differ by one between scanner and parser errors.
+// Matches go-yaml's line numbers, which differ by one between scanner and parser errors. Those of
+// `located` are exact.
 Error Reader::parser_error() const {
   std::size_t line = 0;
-  if (parser_.problem_mark.line != 0) {
+  if (dialect_ == Dialect::located) {
+    line = parser_.problem_mark.line + 1;
+  } else if (parser_.problem_mark.line != 0) {
     line = parser_.problem_mark.line + (parser_.error == YAML_SCANNER_ERROR ? 1 : 0);
   } else if (parser_.context_mark.line != 0) {
     line = parser_.context_mark.line;
@@ -200,8 +208,8 @@ Result<void> Reader::handle(const yaml_event_t& event) {
       if (event.type == YAML_MAPPING_END_EVENT) merge_in(frame);
       // A node within has taken the name.
       if (!frame.anchor.empty() && anchors_.at(frame.anchor)) frame.anchor.clear();
-      return complete(event, std::move(frame.anchor),
-                      {YamlTag::string, std::move(frame.container)});
+      return complete(event, std::move(frame.anchor), {YamlTag::string, std::move(frame.container)},
+                      frame.line);
     }
     default:
       return {};
@@ -219,6 +227,7 @@ Result<void> Reader::open(const yaml_event_t& event, bool is_object) {
     }
   }
   Frame frame;
+  frame.line = event.start_mark.line + 1;
   frame.container = is_object ? Value::object() : Value::array();
   frame.is_flow = is_object ? event.data.mapping_start.style == YAML_FLOW_MAPPING_STYLE
                             : event.data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
@@ -237,10 +246,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   const std::string_view text(reinterpret_cast<const char*>(s.value), s.length);
   if (s.tag == nullptr) {
     if (s.plain_implicit == 0) return YamlScalar{YamlTag::string, text};
-    YamlScalar node = resolve_yaml(text);
-    if (dialect_ == Dialect::v3_text && node.tag != YamlTag::null && node.tag != YamlTag::merge)
-      return YamlScalar{YamlTag::string, text};
-    return node;
+    return resolve_yaml(text);
   }
   const std::string_view tag(reinterpret_cast<const char*>(s.tag));
   if (s.plain_implicit != 0 && text == "<<") return YamlScalar{YamlTag::merge, text};  // "! <<"
@@ -273,6 +279,8 @@ Result<void> Reader::scalar(const yaml_event_t& event) {
     return error(event, "found '?' in a value within [] or {}; put the value in quotes");
   }
   SKIFF_TRY(YamlScalar node, resolve(event));
+  if (dialect_ == Dialect::located && (node.value.is_bool() || node.value.is_number()))
+    node.value = std::string_view(reinterpret_cast<const char*>(s.value), s.length);
   std::string anchor;
   if (event.data.scalar.anchor != nullptr) {
     anchor = reinterpret_cast<const char*>(event.data.scalar.anchor);
@@ -282,7 +290,7 @@ Result<void> Reader::scalar(const yaml_event_t& event) {
                                                                            : v > 0       ? "+Inf"
                                                                                          : "-Inf"));
   }
-  return complete(event, std::move(anchor), std::move(node));
+  return complete(event, std::move(anchor), std::move(node), event.start_mark.line + 1);
 }
 
 Result<void> Reader::alias(const yaml_event_t& event) {
@@ -295,7 +303,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   if (frames_.size() + found->second->value.depth() > limits_.max_depth) {
     return error(event, fmt::format("exceeded max depth of {}", limits_.max_depth));
   }
-  return complete(event, {}, *found->second);
+  return complete(event, {}, *found->second, event.start_mark.line + 1);
 }
 
 Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string& anchor,
@@ -306,21 +314,29 @@ Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string&
   return {};
 }
 
+Value Reader::value_of(YamlScalar node, std::size_t line) const {
+  if (dialect_ != Dialect::located) return as_read_from_json(std::move(node.value));
+  const bool is_typed =
+      node.tag == YamlTag::boolean || node.tag == YamlTag::integer || node.tag == YamlTag::number;
+  return LocatedNode::make(std::move(node.value), line, is_typed);
+}
+
 // A node has ended: it is a key, a value or an element of the container around it, or the document.
-Result<void> Reader::complete(const yaml_event_t& event, std::string anchor, YamlScalar node) {
+Result<void> Reader::complete(const yaml_event_t& event, std::string anchor, YamlScalar node,
+                              std::size_t line) {
   if (!anchor.empty()) SKIFF_CHECK(define_anchor(event, anchor, node));
   if (frames_.empty()) {
-    root_ = as_read_from_json(std::move(node.value));
+    root_ = value_of(std::move(node), line);
     return {};
   }
   Frame& frame = frames_.back();
   if (frame.container.is_array()) {
-    frame.container.push_back(as_read_from_json(std::move(node.value)));
+    frame.container.push_back(value_of(std::move(node), line));
     return {};
   }
   if (frame.merging) return take_merge(event, std::move(node.value));
   if (!frame.has_key) return take_key(event, node);
-  set_member(frame, frame.key, as_read_from_json(std::move(node.value)));
+  set_member(frame, frame.key, value_of(std::move(node), frame.key_line));
   frame.has_key = false;
   return {};
 }
@@ -368,6 +384,9 @@ Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
   std::vector<Value> sources;
   if (event.type == YAML_SEQUENCE_END_EVENT) {  // not an alias of a list
     sources = std::move(v.mutable_items());
+    if (dialect_ == Dialect::located) {
+      for (Value& source : sources) source = Value(LocatedNode(source).content());
+    }
   } else {
     sources.push_back(std::move(v));
   }
@@ -403,7 +422,7 @@ Result<std::vector<Value>> read_documents(Reader& reader) {
 
 // The offset of the byte that follows `characters` characters.
 std::size_t byte_offset(std::string_view text, std::size_t characters) {
-  std::size_t at = text.starts_with("\xEF\xBB\xBF") ? 3 : 0;
+  std::size_t at = text.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0;
   for (; at < text.size() && (characters > 0 || (text[at] & 0xC0) == 0x80); ++at) {
     if ((text[at] & 0xC0) != 0x80) --characters;
   }
@@ -483,12 +502,18 @@ Result<Value> read_first_document(Reader& reader) {
 }
 
 // kubectl splits a file into lines before it parses it. So the last line gets a line break, which a
-// block scalar keeps, and a comment may follow a separator without a space.
+// block scalar keeps, and a comment may follow a separator without a space. Each document may have
+// a byte order mark, as in files that were joined.
 std::string as_split_by_kubectl(std::string_view text) {
   std::string out;
   out.reserve(text.size() + 1);
-  while (!text.empty()) {
-    const std::string_view line = next_token(text, '\n');
+  for (bool is_first = true; !text.empty();) {
+    std::string_view line = next_token(text, '\n');
+    if (line.starts_with(kByteOrderMark)) {
+      const std::string_view rest = line.substr(kByteOrderMark.size());
+      if (is_first || rest.starts_with("---")) line = rest;
+    }
+    is_first = line.starts_with("---");
     out.append(line.starts_with("---#") ? "---" : line) += '\n';
   }
   return out;
@@ -532,7 +557,11 @@ Result<Value> parse_as_go_yaml(std::string_view text, ParseLimits limits,
 
 Result<Value> parse_yaml(std::string_view text, ParseLimits limits,
                          std::vector<std::string>* duplicate_fields) {
-  Result<Value> parsed = parse_as_go_yaml(text, limits, duplicate_fields);
+  SKIFF_CHECK(check_size(text, limits));
+  const Result<std::string> decoded = annotate(decode_text(text), "yaml");
+  if (decoded) text = *decoded;
+  Result<Value> parsed =
+      decoded ? parse_as_go_yaml(text, limits, duplicate_fields) : decoded.error();
   if (parsed) return parsed;
   if (Value json = read_json_with_escaped_slash(text, limits); !json.is_null()) return json;
   return parsed;
@@ -548,15 +577,19 @@ Result<Value> parse_yaml_v3(std::string_view text, std::vector<std::string>* dup
   return read_yaml(text, {}, duplicate_fields, Dialect::v3, read_first_document);
 }
 
-Result<Value> parse_yaml_v3_as_text(std::string_view text,
-                                    std::vector<std::string>* duplicate_fields) {
-  return read_yaml(text, {}, duplicate_fields, Dialect::v3_text, read_first_document);
+Result<std::vector<Value>> parse_yaml_located(std::string_view text,
+                                              std::vector<std::string>* duplicate_fields) {
+  SKIFF_CHECK(check_size(text, {}));
+  return read_yaml(text, {}, duplicate_fields, Dialect::located, read_documents);
 }
 
 Result<std::vector<Value>> parse_yaml_stream(std::string_view text, ParseLimits limits) {
   SKIFF_CHECK(check_size(text, limits));
+  const Result<std::string> decoded = annotate(decode_text(text), "yaml");
+  if (decoded) text = *decoded;
   if (Value json = read_json_with_escaped_slash(text, limits); !json.is_null())
     return std::vector<Value>{std::move(json)};
+  if (!decoded) return decoded.error();
   return read_yaml_v2(as_split_by_kubectl(text), limits, nullptr, read_documents);
 }
 

@@ -1,9 +1,7 @@
 #include "config.hpp"
 
-#include <fmt/format.h>
-
+#include "skiff/api/config_file.hpp"
 #include "skiff/api/record.hpp"
-#include "skiff/api/yaml_v3.hpp"
 
 namespace skiff::kind {
 namespace {
@@ -17,28 +15,28 @@ void defaulted_field(api::JsonFields& f, std::string_view name, std::string& val
   if (f.reading() && !text.empty()) value = std::move(text);
 }
 
-// Fails for the first field of `given` that `known` does not have. Null counts as absent.
-Result<void> check_known_fields(const api::Value& given, const api::Value& known,
-                                const std::string& path) {
-  for (std::size_t i = 0; i < given.items().size(); ++i)
-    SKIFF_CHECK(check_known_fields(given[i], known[i], fmt::format("{}[{}]", path, i)));
-  for (const auto& [name, value] : given.members()) {
-    const std::string field = path + (path.empty() ? "" : ".") + std::string(name);
-    if (!known.has(name) && !value.is_null()) return bad_request("unknown field " + field);
-    SKIFF_CHECK(check_known_fields(value, known[name], field));
-  }
-  return {};
-}
-
-// kind reads labels and runtimeConfig as maps of strings. `texts` is `document` read that way.
-void take_string_maps(api::Value& document, const api::Value& texts) {
-  if (document.has("runtimeConfig")) document.set("runtimeConfig", texts["runtimeConfig"]);
-  api::Value* nodes = document.find("nodes");
-  for (std::size_t i = 0; nodes && i < nodes->items().size(); ++i) {
-    api::Value& node = nodes->mutable_items()[i];
-    if (node.has("labels")) node.set("labels", texts["nodes"][i]["labels"]);
-  }
-}
+constexpr std::string_view kClusterShape = R"(
+apiVersion: is kind.x-k8s.io/v1alpha4
+kind: is Cluster
+name: text
+networking: {ipFamily: text, apiServerPort: int, apiServerAddress: text, podSubnet: text,
+             serviceSubnet: text, disableDefaultCNI: bool, kubeProxyMode: text, dnsSearch: [text]}
+featureGates: {$each: bool}
+runtimeConfig: {$each: text}
+kubeadmConfigPatches: [text]
+kubeadmConfigPatchesJSON6902: &patches [{group: text, version: text, kind: text, patch: text}]
+containerdConfigPatches: [text]
+containerdConfigPatchesJSON6902: [text]
+nodes:
+- role: text
+  image: text
+  labels: {$each: text}
+  extraMounts:
+  - {containerPath: text, hostPath: text, readOnly: bool, selinuxRelabel: bool, propagation: text}
+  extraPortMappings: [{containerPort: int, hostPort: int, listenAddress: text, protocol: text}]
+  kubeadmConfigPatches: [text]
+  kubeadmConfigPatchesJSON6902: *patches
+)";
 
 }  // namespace
 
@@ -46,13 +44,6 @@ std::optional<std::string> scalar_text(const api::Value& value) {
   if (value.is_string()) return std::string(value.as_string());
   if (value.is_bool() || value.is_int()) return api::to_json(value);
   return std::nullopt;
-}
-
-static void json_fields(api::JsonFields& f, Scalar& scalar) {
-  if (!f.reading()) return f.visit(scalar.text);
-  const std::optional<std::string> text = scalar_text(f.in());
-  if (!text) f.fail("must be a string; put it in quotes");
-  scalar.text = text.value_or("");
 }
 
 static void json_fields(api::JsonFields& f, JsonPatch& patch) {
@@ -111,18 +102,11 @@ static void json_fields(api::JsonFields& f, Config& config) {
 }
 
 Result<Config> parse_config(std::string_view text) {
-  std::vector<std::string> repeated;
-  SKIFF_TRY(api::Value document, api::parse_yaml_v3(text, nullptr));
-  SKIFF_TRY(const api::Value texts, api::parse_yaml_v3_as_text(text, &repeated));
-  if (!repeated.empty()) return bad_request(repeated.front());
-  if (document["apiVersion"].as_string() != "kind.x-k8s.io/v1alpha4" ||
-      document["kind"].as_string() != "Cluster") {
+  SKIFF_TRY(const auto decoded, api::decode_config(text, api::ConfigFormat::parse(kClusterShape)));
+  if (!decoded.document.has("apiVersion") || !decoded.document.has("kind")) {
     return bad_request("expected apiVersion: kind.x-k8s.io/v1alpha4 and kind: Cluster");
   }
-  for (const char* key : {"apiVersion", "kind"}) document.erase(key);
-  take_string_maps(document, texts);
-  SKIFF_TRY(Config config, api::decode_record<Config>(document));
-  SKIFF_CHECK(check_known_fields(document, api::encode_record(config), ""));
+  SKIFF_TRY(Config config, api::decode_record<Config>(decoded.document));
   if (config.nodes.empty()) config.nodes.emplace_back();
   return config;
 }

@@ -13,10 +13,6 @@ namespace skiff::kind {
 
 inline constexpr const char* kDefaultName = "kind";
 
-// A string that YAML may have read as a number or a boolean.
-struct Scalar {
-  std::string text;
-};
 // Unset for null, a list, a mapping and a fraction, whose digits are not kept as they were written.
 std::optional<std::string> scalar_text(const api::Value& value);
 
@@ -46,7 +42,7 @@ enum class Role : std::uint8_t { control_plane, worker };
 struct Node {
   Role role = Role::control_plane;
   std::string image;
-  std::map<std::string, Scalar> labels;
+  std::map<std::string, std::string> labels;
   std::vector<Mount> mounts;
   std::vector<ExtraPort> ports;
   KubeadmPatches patches;
@@ -69,7 +65,7 @@ struct Config {
   std::vector<Node> nodes = {Node()};
   Networking networking;
   std::map<std::string, bool> feature_gates;
-  std::map<std::string, Scalar> runtime_config;
+  std::map<std::string, std::string> runtime_config;
   KubeadmPatches patches;
   std::vector<std::string> containerd_patches;       // TOML
   std::vector<std::string> containerd_json_patches;  // JSON

@@ -95,9 +95,9 @@ Result<void> apply_patch(Value& document, Patch patch, std::string_view api_vers
   return {};
 }
 
-std::string joined_pairs(const std::map<std::string, Scalar>& pairs) {
+std::string joined_pairs(const std::map<std::string, std::string>& pairs) {
   std::vector<std::string> parts;
-  for (const auto& [key, value] : pairs) parts.push_back(key + "=" + value.text);
+  for (const auto& [key, value] : pairs) parts.push_back(key + "=" + value);
   return join(parts, ",");
 }
 

@@ -175,8 +175,8 @@ TEST_CASE("YAML errors name the line") {
       {"a: .nan", "yaml: line 1: json: unsupported value: NaN"},
       {"a: !!int x", "yaml: line 1: cannot decode !!str `x` as a !!int"},
       {"a: !!binary '*'", "yaml: line 1: !!binary value contains invalid base64 data"},
-      {"a: \x01", "yaml: control characters are not allowed"},
-      {"a: \xFF", "yaml: invalid leading UTF-8 octet"},
+      {"a: \x01", "yaml: line 1: control characters are not allowed; save the file as UTF-8"},
+      {"a: \xFF", "yaml: line 1: invalid leading UTF-8 octet; save the file as UTF-8"},
       {"%YAML 2.0\n---\na: 1", "yaml: found incompatible YAML document"},
       {"- a\nb: c", "yaml: line 1: did not find expected '-' indicator"},
   };

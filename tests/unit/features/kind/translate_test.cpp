@@ -239,12 +239,12 @@ TEST_CASE("a setting without effect gets one warning") {
 
 TEST_CASE("what is invalid or cannot be followed is refused by name") {
   const std::pair<std::string, const char*> cases[] = {
-      {"nodes: [{extraPortMapping: []}]", "unknown field nodes[0].extraPortMapping"},
+      {"nodes: [{extraPortMapping: []}]", "unknown key \"extraPortMapping\" in nodes[0]"},
       {"name: a\nname: b", "name"},
       {"name: A_b", "A_b"},
       {"nodes: [{role: master}]", "nodes[0].role"},
       {"nodes: [{role: worker}]", "control-plane"},
-      {"nodes: [{labels: {v: [1]}}]", "must be a string"},
+      {"nodes: [{labels: {v: [1]}}]", "labels.v: expected a string"},
       {"nodes: [{labels: {v: a/b}}]", "the label v=a/b"},
       {"nodes: [{image: 'kindest/node:v1.29.0'}]", "kindest/node:v1.29.0"},
       {"nodes: [{image: 'mine:v1.36.0'}]", "mine:v1.36.0"},
