@@ -2,10 +2,10 @@
 #include "skiff/controlplane/scheduler/configuration.hpp"
 
 #include <algorithm>
-#include <initializer_list>
 #include <set>
 
 #include "plugins/plugins.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/views/kubescheduler.hpp"
 
@@ -14,7 +14,6 @@ namespace {
 
 namespace kubeschedulerv1 = api::kubeschedulerv1;
 using api::Value;
-using Names = std::initializer_list<std::string_view>;
 
 constexpr const char* kVersion = "kubescheduler.config.k8s.io/v1";
 
@@ -22,60 +21,6 @@ constexpr std::string_view kMultiPoint = "multiPoint";
 constexpr std::string_view kExtensionPoints[] = {
     "preEnqueue", "queueSort", "preFilter", "filter",  "postFilter", "preScore",
     "score",      "reserve",   "permit",    "preBind", "bind",       "postBind"};
-
-Result<void> check_fields(api::View view, const std::string& path, Names known) {
-  const Value& document = view.json();
-  if (!document.is_null() && !document.is_object())
-    return bad_request(path + ": expected an object");
-  for (const api::Member& m : document.members()) {
-    if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
-    const std::string field = (path.empty() ? "" : path + ".") + std::string(m.name);
-    return bad_request("strict decoding error: unknown field \"" + field + "\"");
-  }
-  return {};
-}
-
-// The type that `field` must have, or "" if `value` has it. A name has the same type everywhere.
-std::string expected_type(std::string_view field, const Value& value) {
-  const auto among = [&](Names names) { return std::ranges::count(names, field) != 0; };
-  if (among({"weight", "percentageOfNodesToScore", "podInitialBackoffSeconds",
-             "podMaxBackoffSeconds", "utilization", "hardPodAffinityWeight", "maxSkew"})) {
-    return value.is_int() ? "" : "an integer";
-  }
-  if (among({"nodeCacheCapable", "ignorable", "insecure", "ignoredByScheduler",
-             "ignorePreferredTermsOfExistingPods"})) {
-    return value.is_bool() ? "" : "a boolean";
-  }
-  if (among({"profiles", "extenders", "pluginConfig", "enabled", "disabled", "managedResources",
-             "ignoredResources", "ignoredResourceGroups", "resources", "shape",
-             "defaultConstraints"})) {
-    return value.is_array() ? "" : "a list";
-  }
-  if (among({"plugins", "scoringStrategy", "requestedToCapacityRatio", "addedAffinity"})) {
-    return value.is_object() ? "" : "an object";
-  }
-  if (among({"name", "schedulerName", "serverName", "type", "defaultingType", "httpTimeout"}) ||
-      field.ends_with("Verb") || field.ends_with("File") || field.ends_with("Data")) {
-    return value.is_string() ? "" : "a string";
-  }
-  return "";
-}
-
-// Views read a value of the wrong type as zero. Skips plugin arguments, which may have any form.
-Result<void> check_types(const Value& value, const std::string& path) {
-  for (const Value& item : value.items()) SKIFF_CHECK(check_types(item, path));
-  for (const api::Member& m : value.members()) {
-    const std::string name(m.name);
-    if (m.value.is_null() || name == "args") continue;
-    const std::string field = path.empty() ? name : path + "." + name;
-    std::string expected = expected_type(name, m.value);
-    // The exception: elsewhere, "score" is an extension point.
-    if (field.ends_with("shape.score") && !m.value.is_int()) expected = "an integer";
-    if (!expected.empty()) return bad_request(field + ": expected " + expected);
-    SKIFF_CHECK(check_types(m.value, field));
-  }
-  return {};
-}
 
 void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
   for (const auto item : disabled) {
@@ -105,11 +50,9 @@ void merge(std::vector<PluginRef>& into, const std::vector<PluginRef>& more) {
 }
 
 Result<void> check_set(kubeschedulerv1::PluginSet set, const std::string& path) {
-  SKIFF_CHECK(check_fields(set, path, {"enabled", "disabled"}));
   for (const auto& [list, items] :
        {std::make_pair("enabled", set.enabled()), std::make_pair("disabled", set.disabled())}) {
     for (const auto item : items) {
-      SKIFF_CHECK(check_fields(item, path + "." + list, {"name", "weight"}));
       if (item.name().empty()) return bad_request(path + "." + list + ": a plugin has no name");
     }
   }
@@ -120,10 +63,6 @@ Result<void> read_plugins(api::MapView<kubeschedulerv1::PluginSet> plugins, cons
                           Profile& out) {
   for (const api::Member& m : plugins.members()) {
     const std::string point(m.name);
-    if (point != kMultiPoint &&
-        std::ranges::find(kExtensionPoints, point) == std::end(kExtensionPoints)) {
-      return bad_request("strict decoding error: unknown field \"" + path + "." + point + "\"");
-    }
     SKIFF_CHECK(check_set(kubeschedulerv1::PluginSet(m.value), path + "." + point));
   }
   std::vector<PluginRef> multi_point = scheduler::plugins::defaults();
@@ -149,8 +88,6 @@ Result<std::int64_t> percentage(std::int64_t value, const std::string& path) {
 
 Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std::string& path,
                              std::int64_t default_percentage) {
-  SKIFF_CHECK(check_fields(
-      v, path, {"schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"}));
   Profile out;
   out.scheduler_name = v.scheduler_name();
   out.percentage_of_nodes_to_score = default_percentage;
@@ -159,11 +96,7 @@ Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std:
   }
   SKIFF_CHECK(read_plugins(v.plugins(), path + ".plugins", out));
   for (const auto config : v.plugin_config()) {
-    SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
     const auto& name = config.name();
-    if (std::ranges::count(plugins::defaults(), name, &PluginRef::name) != 0) {
-      SKIFF_CHECK(check_types(config.args(), name));
-    }
     if (!out.args.emplace(name, config.args()).second) {
       return bad_request(path + ".pluginConfig: " + name + " is configured twice");
     }
@@ -205,9 +138,6 @@ Result<std::string> read_pem(const std::string& data, const std::string& file,
 
 Result<void> read_tls(kubeschedulerv1::ExtenderTLSConfig tls, const Configuration::ReadPem& read,
                       ExtenderOptions& out) {
-  SKIFF_CHECK(check_fields(tls, "extenders.tlsConfig",
-                           {"insecure", "serverName", "certFile", "keyFile", "caFile", "certData",
-                            "keyData", "caData"}));
   out.insecure = tls.insecure();
   out.server_name = tls.server_name();
   SKIFF_TRY(out.ca, read_pem(tls.ca_data(), tls.ca_file(), read));
@@ -218,10 +148,6 @@ Result<void> read_tls(kubeschedulerv1::ExtenderTLSConfig tls, const Configuratio
 
 Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
                                       const Configuration::ReadPem& read) {
-  SKIFF_CHECK(check_fields(v, "extenders",
-                           {"urlPrefix", "filterVerb", "preemptVerb", "prioritizeVerb", "weight",
-                            "bindVerb", "enableHTTPS", "tlsConfig", "httpTimeout",
-                            "nodeCacheCapable", "managedResources", "ignorable"}));
   ExtenderOptions out;
   out.url = v.url_prefix();
   while (out.url.ends_with('/')) out.url.pop_back();
@@ -244,8 +170,6 @@ Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
   out.ignorable = v.ignorable();
   SKIFF_CHECK(read_tls(v.tls_config(), read, out));
   for (const auto managed : v.managed_resources()) {
-    SKIFF_CHECK(
-        check_fields(managed, "extenders.managedResources", {"name", "ignoredByScheduler"}));
     out.managed_resources.push_back(managed.name());
     if (managed.ignored_by_scheduler()) {
       out.ignored_resources.push_back(managed.name());
@@ -273,12 +197,8 @@ Result<Configuration> Configuration::parse(const Value& json, const ReadPem& rea
   if (document.api_version() != kVersion || document.kind() != "KubeSchedulerConfiguration") {
     return bad_request(std::string("expected a KubeSchedulerConfiguration of ") + kVersion);
   }
-  SKIFF_CHECK(check_fields(
-      document, "",
-      {"apiVersion", "kind", "parallelism", "leaderElection", "clientConnection", "enableProfiling",
-       "enableContentionProfiling", "percentageOfNodesToScore", "podInitialBackoffSeconds",
-       "podMaxBackoffSeconds", "profiles", "extenders", "delayCacheUntilActive"}));
-  SKIFF_CHECK(check_types(json, ""));
+  // A program that embeds the scheduler passes a document that comes from no file.
+  SKIFF_CHECK(api::decode_config(api::to_json(json), api::scheduler_format()));
   Configuration out;
   SKIFF_TRY(out.profiles, read_profiles(document));
   std::size_t binding_extenders = 0;

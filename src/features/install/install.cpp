@@ -87,18 +87,33 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
                        "; instead of --config, put the file in " + cmdutil::kInstalledConfig +
                        ".d");
   }
-  SKIFF_TRY(const Value effective, cmdutil::apply_drop_ins(cmdutil::kInstalledConfig, saved));
+  SKIFF_TRY(const auto merged, cmdutil::apply_drop_ins(cmdutil::kInstalledConfig, {saved}));
+  const Value& effective = merged.values;
   for (const auto& [name, value] : saved.members()) {
-    if (effective[name] == value || effective[name].is_array()) continue;
+    const Value text = value.is_bool() ? Value(api::to_json(value)) : value;
+    if (effective[name] == value || effective[name] == text || effective[name].is_array()) continue;
     print_err("skiff install: warning: a file in {}.d overrides --{}\n", cmdutil::kInstalledConfig,
               name);
   }
   return flags;
 }
 
+// The values as they were written. Switches become true or false, which every release reads.
 Result<Value> read_saved_settings(const char* path) {
-  if (!cmdutil::path_exists(path)) return Value::object();
-  return cmdutil::read_yaml_file(path);
+  Value out = Value::object();
+  if (!cmdutil::path_exists(path)) return out;
+  SKIFF_TRY(const std::string bytes, files::read(path));
+  SKIFF_TRY(const cmdutil::FileSettings saved, cmdutil::decode_settings(path, bytes));
+  for (const auto& [name, value] : saved.values.members()) {
+    if (!value.is_null()) out.set(name, value);
+  }
+  server::ServerOptions options;
+  for (const cmdutil::Flags::Setting& flag : daemon::flags_of(options).values()) {
+    if (!flag.value_name.empty()) continue;
+    const Result<Value> word = api::parse_yaml(out[flag.name].as_string());
+    if (word && word->is_bool()) out.set(flag.name, *word);
+  }
+  return out;
 }
 
 // Keeps the settings of a previous installation unless `flags` overrides them.

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/config_file.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/stored_json.hpp"
@@ -211,7 +212,9 @@ Result<std::vector<Value>> parse_manifests(std::string_view text) {
   const api::ParseLimits limits{kMaxManifestBytes, api::kStoredLimits.max_depth};
   Result<std::vector<Value>> documents = api::parse_yaml_stream(text, limits);
   if (!documents) {
-    auto objects = parse_json_stream(text, limits);
+    // JSON allows some characters that YAML does not.
+    const Result<std::string> decoded = api::decode_text(text);
+    auto objects = parse_json_stream(decoded ? std::string_view(*decoded) : text, limits);
     if (!objects) return documents.error();
     documents = std::move(*objects);
   }

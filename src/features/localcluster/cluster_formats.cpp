@@ -4,6 +4,7 @@
 #include "node_readiness.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/feature/feature.hpp"
 #include "skiff/program/server/options.hpp"
 
@@ -30,6 +31,27 @@ Result<void> add_description(UpArguments& a, ClusterDescription description) {
 }
 
 }  // namespace
+
+Result<OwnClusterFile> load_own_file(const std::string& path, std::string_view text,
+                                     cmdutil::Flags& flags) {
+  const Result<api::Value> first = api::parse_yaml(text);
+  if (first && first->is_null()) return bad_request(path + ": expected a mapping");
+  if (first && first->has("apiVersion")) {
+    return bad_request(path +
+                       " is not a cluster file; for one of k3d, see docs/migrating-from-kind.md");
+  }
+  SKIFF_TRY(const cmdutil::FileSettings settings, cmdutil::decode_settings(path, text));
+  const api::Value& server_flags = settings.values["server-flags"];
+  if (server_flags.is_string())
+    return bad_request(settings.origins.at("server-flags") + ": server-flags: expected a list");
+  // As flags, both are checked and suggested like the other keys.
+  const auto& name = flags.value<std::string>("name", {}, "NAME", "");
+  flags.value<std::vector<std::string>>("server-flags", {}, "FLAG,...", "");
+  SKIFF_CHECK(settings.load_into(flags));
+  OwnClusterFile out{name, {}};
+  for (const api::Value& flag : server_flags.items()) out.server_flags.push_back(flag.as_string());
+  return out;
+}
 
 std::shared_ptr<const ClusterFileFormat> format_of(std::string_view text) {
   const Result<api::Value> document = api::parse_yaml(text);

@@ -1,4 +1,4 @@
-// Turns the cluster files of other tools into the arguments of `skiff up`.
+// Turns cluster files, also those of other tools, into the arguments of `skiff up`.
 #pragma once
 
 #include <memory>
@@ -7,6 +7,16 @@
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
+
+// The keys of skiff's own cluster file that are not flags of `skiff up`.
+struct OwnClusterFile {
+  std::string name;  // "" if the file has none
+  std::vector<std::string> server_flags;
+};
+
+// Sets the `flags` that have not been given from `text`, the content of the file `path`.
+Result<OwnClusterFile> load_own_file(const std::string& path, std::string_view text,
+                                     cmdutil::Flags& flags);
 
 // The feature that reads a file with this content, or null.
 std::shared_ptr<const ClusterFileFormat> format_of(std::string_view text);

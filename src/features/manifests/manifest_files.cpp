@@ -29,7 +29,7 @@ constexpr std::size_t kMaxFiles = 5000;
 constexpr std::string_view kSkip = ".skip";
 
 bool is_manifest(const fs::path& path) {
-  const std::string extension = path.extension();
+  const std::string extension = lower(path.extension().string());
   return extension == ".yaml" || extension == ".yml" || extension == ".json";
 }
 

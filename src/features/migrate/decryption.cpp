@@ -87,7 +87,8 @@ std::optional<std::string> decrypt_secretbox(std::string_view secret, std::strin
 
 Result<Decryption> Decryption::from_configuration(const api::Value& configuration) {
   const api::configv1::EncryptionConfiguration view(configuration);
-  if (view.kind() != "EncryptionConfiguration") return invalid("not an EncryptionConfiguration");
+  if (view.kind() != "EncryptionConfiguration" && view.kind() != "EncryptionConfig")
+    return invalid("not an EncryptionConfiguration");
   Decryption out;
   for (const auto resources : view.resources()) {
     for (const auto provider : resources.providers()) {

@@ -7,12 +7,12 @@
 #include <set>
 
 #include "add_ons.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/server/options.hpp"
 #include "volumes.hpp"
@@ -56,7 +56,7 @@ Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k
   std::string path = request.encryption_config;
   if (path.empty() && !k3s.has(kK3sConfig)) return Decryption();
   if (path.empty()) path = k3s.path() + "/" + kK3sConfig;
-  SKIFF_TRY(const api::Value configuration, cmdutil::read_yaml_file(path));
+  SKIFF_TRY(const api::Value configuration, api::read_config_file(path, api::encryption_format()));
   return annotate(Decryption::from_configuration(configuration), path);
 }
 

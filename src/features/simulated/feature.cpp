@@ -2,11 +2,11 @@
 #include "skiff/features/simulated/feature.hpp"
 
 #include "commands.hpp"
+#include "formats.hpp"
 #include "skiff/api/controller/controller.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/controlplane/registry/extensions.hpp"
 #include "skiff/features/simulated/nodes.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::simulated {
@@ -134,7 +134,8 @@ class SimulatedFeature final : public Feature {
  private:
   Result<Options> load_options() const {
     if (rules_file_.empty()) return Options{nodes_, {}};
-    SKIFF_TRY(const auto document, annotate(cmdutil::read_yaml_file(rules_file_), "--sim-pods"));
+    SKIFF_TRY(const auto document,
+              annotate(api::read_config_file(rules_file_, rules_format()), "--sim-pods"));
     SKIFF_TRY(auto rules, annotate(parse_rules(document), "--sim-pods " + rules_file_));
     return Options{nodes_, std::move(rules)};
   }

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "formats.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -37,8 +37,6 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
     } else if (name == "restart") {
       out.kind = Kind::restart;
       out.text = "the control plane is killed and starts again";
-    } else {
-      return bad_request("unknown field \"" + std::string(name) + "\"");
     }
   }
   if (out.text.empty()) return bad_request("expected one of apply, silent, back and restart");
@@ -64,9 +62,6 @@ Result<void> read_field(std::string_view name, const Value& value,
     for (const Value& event : value.items()) {
       SKIFF_TRY(out.events.emplace_back(), parse_event(event, directory));
     }
-  } else if (name != "pods") {
-    return bad_request(
-        "unknown field; valid fields are nodes, seed, lasts, manifests, pods and events");
   }
   return {};
 }
@@ -74,7 +69,7 @@ Result<void> read_field(std::string_view name, const Value& value,
 }  // namespace
 
 Result<SimScenario> read_scenario(const std::string& path) {
-  SKIFF_TRY(const Value document, cmdutil::read_yaml_file(path));
+  SKIFF_TRY(const Value document, api::read_config_file(path, scenario_format()));
   SimScenario out;
   for (const api::Member& m : document.members()) {
     const Result<void> read =

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -69,10 +70,12 @@ Result<void> check_node_metadata(const std::string& name,
 }
 
 Result<void> apply_kubelet_config(const std::string& path, kubelet::Options& o) {
-  SKIFF_TRY(const auto text, annotate(files::read(path), "--kubelet-config"));
+  SKIFF_TRY(const api::Value document,
+            annotate(api::read_config_file(path, api::kubelet_format()), "--kubelet-config"));
   const bool seccomp_flag = o.seccomp_default;
   const std::vector<std::string> taint_flags = std::exchange(o.node_taints, {});
-  SKIFF_TRY(const auto ignored, annotate(kubelet::read_configuration(text, o), path));
+  SKIFF_TRY(const auto ignored,
+            annotate(kubelet::read_configuration(api::to_json(document), o), path));
   o.node_taints.insert(o.node_taints.end(), taint_flags.begin(), taint_flags.end());
   if (seccomp_flag) o.seccomp_default = true;
   if (ignored.empty()) return {};

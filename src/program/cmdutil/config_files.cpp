@@ -5,26 +5,27 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/api/config_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/flags.hpp"
 
 namespace skiff::cmdutil {
 namespace {
 
-Result<void> merge_config_file(const std::string& path, api::Value& settings) {
-  SKIFF_TRY(const api::Value document, read_yaml_file(path));
-  if (!document.is_object() && !document.is_null()) {
-    return bad_request(path + ": expected a mapping of flag names to values");
-  }
-  for (const auto& [key, value] : document.members()) {
-    // The digits of a number are not kept as they were written.
-    if (key.ends_with("token") && value.is_number()) {
-      return bad_request(path + ": " + std::string(key) + " is a number; put it in quotes");
-    }
-    if (!key.ends_with('+')) {
-      settings.set(key, value);
+Result<void> merge_config_file(const std::string& path, FileSettings& settings) {
+  SKIFF_TRY(const std::string bytes, annotate(files::read(path), path));
+  SKIFF_TRY(const FileSettings file, decode_settings(path, bytes));
+  for (const auto& [key, value] : file.values.members()) {
+    const bool appends = key.ends_with('+');
+    const std::string name(key.substr(0, key.size() - (appends ? 1 : 0)));
+    if (value.is_null() && settings.values.has(name)) continue;
+    settings.origins[name] = file.origins.at(key);
+    if (!appends || value.is_null()) {
+      settings.values.set(name, value);
       continue;
     }
-    api::Value& list = settings.member(key.substr(0, key.size() - 1));
+    api::Value& list = settings.values.member(name);
     if (!list.is_array() && !list.is_null()) list = api::Value::array({api::Value(list)});
     if (!value.is_array()) list.push_back(value);
     for (const api::Value& item : value.items()) list.push_back(item);
@@ -34,12 +35,28 @@ Result<void> merge_config_file(const std::string& path, api::Value& settings) {
 
 }  // namespace
 
-Result<api::Value> apply_drop_ins(const std::string& path, api::Value settings) {
+Result<void> FileSettings::load_into(Flags& flags) const {
+  for (const auto& [key, value] : values.members())
+    SKIFF_CHECK(flags.load(api::Value::object({{key, value}}), origins.at(key)));
+  return {};
+}
+
+Result<FileSettings> decode_settings(const std::string& path, std::string_view bytes) {
+  const auto format = api::ConfigFormat::parse("$each: texts");
+  SKIFF_TRY(api::DecodedConfig decoded, annotate(api::decode_config(bytes, format), path));
+  FileSettings out;
+  if (decoded.document.is_object()) out.values = std::move(decoded.document);
+  for (const auto& [key, line] : decoded.lines)
+    out.origins[key] = fmt::format("{}: line {}", path, line);
+  return out;
+}
+
+Result<FileSettings> apply_drop_ins(const std::string& path, FileSettings settings) {
   std::error_code ec;
   std::set<std::string> drop_ins;
   for (const auto& entry : std::filesystem::directory_iterator(path + ".d", ec)) {
     const bool hidden = entry.path().filename().string().starts_with('.');
-    const std::string extension = entry.path().extension();
+    const std::string extension = lower(entry.path().extension().string());
     if (!hidden && (extension == ".yaml" || extension == ".yml")) drop_ins.insert(entry.path());
   }
   if (ec && ec.value() != ENOENT) return errno_error(ec.value(), "failed to read " + path + ".d");
@@ -47,9 +64,9 @@ Result<api::Value> apply_drop_ins(const std::string& path, api::Value settings) 
   return settings;
 }
 
-Result<api::Value> read_config_files(const std::string& path) {
+Result<FileSettings> read_config_files(const std::string& path) {
   std::error_code ec;
-  api::Value settings = api::Value::object();
+  FileSettings settings;
   if (std::filesystem::exists(path, ec)) {
     SKIFF_CHECK(merge_config_file(path, settings));
   } else if (!std::filesystem::is_directory(path + ".d", ec)) {

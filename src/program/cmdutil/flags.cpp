@@ -5,26 +5,11 @@
 
 #include <fmt/format.h>
 #include "flag_syntax.hpp"
+#include "skiff/api/config_file.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::cmdutil {
 namespace {
-
-// Levenshtein distance, to guess what a misspelt flag meant.
-std::size_t edit_distance(std::string_view a, std::string_view b) {
-  std::vector<std::size_t> row(b.size() + 1);
-  for (std::size_t j = 0; j <= b.size(); ++j) row[j] = j;
-  for (std::size_t i = 1; i <= a.size(); ++i) {
-    std::size_t diagonal = row[0];
-    row[0] = i;
-    for (std::size_t j = 1; j <= b.size(); ++j) {
-      const std::size_t substituted = diagonal + (a[i - 1] == b[j - 1] ? 0 : 1);
-      diagonal = row[j];
-      row[j] = std::min({substituted, row[j] + 1, row[j - 1] + 1});
-    }
-  }
-  return row[b.size()];
-}
 
 std::string setting_text(const api::Value& v) {
   if (v.is_string()) return v.as_string();
@@ -37,19 +22,17 @@ std::string setting_text(const api::Value& v) {
   return api::to_json(v);
 }
 
+// A switch also takes YAML's other words for true and false, such as `yes` and `off`.
+std::string switch_text(const api::Value& v) {
+  const std::string text = setting_text(v);
+  const Result<api::Value> word = api::parse_yaml(text);
+  return word && word->is_bool() ? setting_text(*word) : text;
+}
+
 }  // namespace
 
 std::string closest_match(std::string_view word, const std::vector<std::string>& known) {
-  const std::size_t limit = word.size() < 4 ? 1 : 2;
-  std::string best;
-  std::size_t minimum = limit + 1;
-  for (const std::string& k : known) {
-    const std::size_t d = edit_distance(k, word);
-    if (d >= minimum) continue;
-    best = k;
-    minimum = d;
-  }
-  return best;
+  return api::closest_spelling(word, known);
 }
 
 Flags::Flag& Flags::insert(Flag flag, std::string_view name, std::string_view value_name,
@@ -140,11 +123,15 @@ Result<void> Flags::load(const api::Value& document, std::string_view file) {
     return bad_request(std::string(file) + ": expected a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
-    const std::string spelling = std::string(file) + ": " + std::string(key);
     const auto flag = std::ranges::find(flags_, std::string_view(key), &Flag::name_);
-    if (flag == flags_.end()) return unknown_flag(spelling, key);
-    if (flag->given_) continue;
-    SKIFF_CHECK(set(*flag, setting_text(value), spelling));
+    if (flag == flags_.end()) return annotate(unknown_flag(key, key), file);
+    const bool is_list =
+        flag->clear_ != nullptr || flag->value_name_.find(',') != std::string::npos;
+    if (value.is_array() && !is_list)
+      return bad_request(fmt::format("{}: {}: expected one value, not a list", file, flag->name_));
+    if (flag->given_ || value.is_null()) continue;
+    const std::string text = flag->implied_ == "true" ? switch_text(value) : setting_text(value);
+    SKIFF_CHECK(annotate(set(*flag, text, key), file));
   }
   return {};
 }

@@ -26,7 +26,7 @@ std::string default_data_dir() {
 
 std::string installed_data_dir() {
   const auto settings = read_config_files(kInstalledConfig);
-  const std::string given = settings ? (*settings)["data-dir"].as_string() : "";
+  const std::string given = settings ? settings->values["data-dir"].as_string() : "";
   // Services run in the root directory.
   return given.empty() ? default_data_dir() : normal_path(std::filesystem::path("/") / given);
 }

@@ -32,8 +32,8 @@ Result<void> read_settings(cmdutil::Flags& flags, const ProcessOptions& process,
   if (process.help) return {};
   SKIFF_CHECK(flags.load(settings_in_environment(flags, environment), "environment"));
   if (process.config.empty()) return {};
-  SKIFF_TRY(const auto document, cmdutil::read_config_files(process.config));
-  return flags.load(document, process.config);
+  SKIFF_TRY(const auto settings, cmdutil::read_config_files(process.config));
+  return settings.load_into(flags);
 }
 
 api::Value settings_in_environment(const cmdutil::Flags& flags,

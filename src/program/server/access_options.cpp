@@ -3,13 +3,14 @@
 #include <algorithm>
 #include <filesystem>
 #include <iterator>
+#include <set>
 
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/editors/config.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::server {
@@ -138,18 +139,44 @@ Result<Value> oidc_entry(const OidcOptions& o) {
   return out;
 }
 
-// A plugin's configuration may be in a separate file, relative to the one that names it.
-Result<Value> read_admission_config(const std::filesystem::path& file) {
-  SKIFF_TRY(Value document, cmdutil::read_yaml_file(file));
-  if (!document.is_object()) return document;
-  for (const auto plugin :
-       api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
-    const auto& path = plugin.view().path();
-    if (path.empty()) continue;
-    SKIFF_TRY(const Value configuration, cmdutil::read_yaml_file(file.parent_path() / path.view()));
-    plugin.set_configuration(configuration);
-  }
+// As upstream, takes a file of no bytes for the defaults, but not one with only comments.
+Result<Value> read_plugin_config(const std::string& path, std::string_view plugin) {
+  SKIFF_TRY(const std::string bytes, files::read(path));
+  SKIFF_TRY(Value document,
+            api::decode_config_file(path, bytes, api::admission_plugin_format(plugin)));
+  if (document.is_null() && !bytes.empty()) return bad_request(path + ": the file has no document");
   return document;
+}
+
+// A plugin's configuration may be in a separate file, relative to the one that names it. As
+// upstream, the first entry of a plugin counts, and its `configuration` before its `path`.
+Result<Value> read_admission_config(const std::filesystem::path& file) {
+  using api::configv1::AdmissionConfiguration;
+  SKIFF_TRY(const Value given, api::read_config_file(file, api::admission_format()));
+  Value out = Value::object({{"kind", "AdmissionConfiguration"}});
+  auto plugins = api::edit<AdmissionConfiguration>(out).plugins();
+  if (given.has("podNodeSelectorPluginConfig") && !given.has("plugins")) {  // the oldest format
+    plugins.add().set_name("PodNodeSelector").set_configuration(given);
+    return out;
+  }
+  if (!given.has("kind"))
+    return bad_request(file.string() + ": expected kind: AdmissionConfiguration");
+  std::set<std::string> names;
+  for (const auto plugin : AdmissionConfiguration(given).plugins()) {
+    const std::string name = plugin.name();
+    Value configuration = plugin.configuration();
+    const bool is_first = names.insert(name).second;
+    if (!is_first || (!configuration.is_null() && !plugin.path().empty())) {
+      log::warn("server", "ignoring the second configuration of a plugin, as Kubernetes does",
+                {{"file", file.string()}, {"plugin", name}});
+    }
+    if (!is_first) continue;
+    if (configuration.is_null() && !plugin.path().empty()) {
+      SKIFF_TRY(configuration, read_plugin_config(file.parent_path() / plugin.path().view(), name));
+    }
+    plugins.add().set_name(name).set_configuration(configuration);
+  }
+  return out;
 }
 
 constexpr std::size_t kColumns = 3;  // excluding the optional groups
@@ -276,7 +303,8 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
 Result<void> add_token_file(const std::string& path, std::vector<apiserver::StaticToken>& tokens) {
   if (path.empty()) return {};
   const std::string flag = "--token-auth-file " + path;
-  SKIFF_TRY(const auto text, annotate(files::read(path), flag));
+  SKIFF_TRY(const auto bytes, annotate(files::read(path), flag));
+  SKIFF_TRY(const auto text, annotate(api::decode_text(bytes), flag));
   SKIFF_TRY(auto read, annotate(parse_token_file(text), flag));
   std::ranges::move(read, std::back_inserter(tokens));
   return {};

@@ -4,9 +4,9 @@
 
 #include <charconv>
 
+#include "skiff/api/config_formats.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/program.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::server {
@@ -17,10 +17,11 @@ struct FileModeFlag {
     mode_t mode = 0;
     const char* const end = digits.data() + digits.size();
     const bool octal = std::from_chars(digits.data(), end, mode, 8).ptr == end && mode <= 0777;
-    // YAML reads 0644 as 420, which lets others write what the owner cannot.
+    // A template that has read 0644 as a number prints 420, which lets others write what the owner
+    // cannot.
     const bool plausible = (mode & 0600U) == 0600 || (mode & ~044U) == 0400;
     if (octal && plausible) return mode;
-    return bad_request("expected a mode such as \"0640\", in YAML with the quotes");
+    return bad_request("expected a mode such as 0640");
   }
   static std::string text(mode_t mode) { return fmt::format("{:04o}", mode); }
 };
@@ -132,7 +133,8 @@ Result<scheduler::Options> load_scheduler_options(const std::string& file,
   for (const auto& feature : features) feature->add_scheduler_plugins(out);
   if (file.empty()) return out;
   const std::string flag = "--scheduler-config " + file;
-  SKIFF_TRY(const auto document, annotate(cmdutil::read_yaml_file(file), "--scheduler-config"));
+  SKIFF_TRY(const auto document,
+            annotate(api::read_config_file(file, api::scheduler_format()), "--scheduler-config"));
   const auto read_pem = [](const std::string& base64, const std::string& path) {
     return path.empty() ? base64_decode(base64) : files::read(path);
   };

@@ -2,7 +2,7 @@
 #include "skiff/controlplane/apiserver/access.hpp"
 
 #include "access/state.hpp"
-#include "skiff/lib/base/files.hpp"
+#include "skiff/api/config_formats.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -14,8 +14,7 @@ Result<AuditPolicy> read_policy(const std::string& path) {
     SKIFF_TRY(const Value document, api::parse_yaml(default_audit_policy()));
     return AuditPolicy::parse(document);
   }
-  SKIFF_TRY(const std::string text, files::read(path));
-  SKIFF_TRY(const auto document, annotate(api::parse_yaml(text), path));
+  SKIFF_TRY(const Value document, api::read_config_file(path, api::audit_policy_format()));
   auto policy = AuditPolicy::parse(document);
   if (!policy) return annotate(policy.error(), path);
   return policy;

@@ -4,6 +4,7 @@
 #include "access/state.hpp"
 #include "common/user_info.hpp"
 #include "skiff/api/cel_types.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -29,12 +30,13 @@ Result<api::cel::Program> compile_condition(std::string_view text) {
   return std::move(checked->program);
 }
 
-Result<Value> parse_document(std::string_view text, const char* kind) {
-  SKIFF_TRY(Value document, api::parse_yaml(text));
-  const api::metav1::TypeMeta type(document);
+Result<Value> parse_document(std::string_view text, const char* kind,
+                             const api::ConfigFormat& format) {
+  SKIFF_TRY(api::DecodedConfig decoded, api::decode_config(text, format));
+  const api::metav1::TypeMeta type(decoded.document);
   const bool known = type.api_version().starts_with(kConfigGroup) && type.kind() == kind;
   if (!known) return bad_request(fmt::format("expected a {} of {}v1", kind, kConfigGroup));
-  return document;
+  return std::move(decoded.document);
 }
 
 // Parses a Go duration such as "1h30m" or "500ms", which must not be negative.
@@ -60,11 +62,6 @@ struct AnonymousConfig {
 
 Result<AnonymousAccess> parse_anonymous(const Value& document) {
   SKIFF_TRY(const auto config, api::decode_record<AnonymousConfig>(document));
-  // A misspelled `conditions` would open every path.
-  for (const api::Member& m : document.members()) {
-    if (m.name != "enabled" && m.name != "conditions")
-      return bad_request(fmt::format("unknown field {}", std::string_view(m.name)));
-  }
   if (!config.enabled && !config.conditions.empty())
     return bad_request("enabled must be true if there are conditions");
   AnonymousAccess out{config.enabled};
@@ -88,7 +85,8 @@ Result<std::unique_ptr<JwtIssuer>> make_issuer(const Access::State& state, const
 
 Result<AuthenticationConfig> parse_authentication(const Access::State& state,
                                                   std::string_view text) {
-  SKIFF_TRY(const Value document, parse_document(text, "AuthenticationConfiguration"));
+  SKIFF_TRY(const Value document,
+            parse_document(text, "AuthenticationConfiguration", api::authentication_format()));
   const configv1::AuthenticationConfiguration config(document);
   const Value& entries = config.jwt().json();
   if (entries.size() > kMaxIssuers) return bad_request("more than 64 issuers");
@@ -171,8 +169,15 @@ Task<Result<Authorizer::Member>> webhook_member(Env env, std::string kubeconfig,
 }
 
 Result<Authorizer::Member> abac_member(const std::string& path) {
-  SKIFF_TRY(const std::string text, files::read(path));
-  SKIFF_TRY(Abac policies, Abac::parse(text));
+  SKIFF_TRY(const std::string bytes, files::read(path));
+  SKIFF_TRY(const std::string text, annotate(api::decode_text(bytes), path));
+  SKIFF_TRY(Abac policies, annotate(Abac::parse(text), path));
+  const api::ConfigFormat format = api::abac_policy_format();
+  std::string lines_above;  // each line is a document, and messages count those of the file
+  for (const std::string_view line : split(text, '\n')) {
+    SKIFF_CHECK(api::decode_config_file(path, lines_above + std::string(trim(line)), format));
+    lines_above += '\n';
+  }
   return Authorizer::Member{Mode::abac, nullptr, std::make_shared<const Abac>(std::move(policies))};
 }
 
@@ -204,7 +209,8 @@ Task<Result<Authorizer::Members>> authorizers_of_flags(Env env, AuthorizationSet
 }
 
 Task<Result<Authorizer::Members>> authorizers_of_file(Env env, std::string text) {
-  SKIFF_CO_TRY(const Value document, parse_document(text, "AuthorizationConfiguration"));
+  SKIFF_CO_TRY(const Value document,
+               parse_document(text, "AuthorizationConfiguration", api::authorization_format()));
   Authorizer::Members out;
   for (const auto authorizer : configv1::AuthorizationConfiguration(document).authorizers()) {
     if (authorizer.type() != configv1::AuthorizerType::kWebhook) {

@@ -7,9 +7,9 @@
 
 #include "common/api_types.hpp"
 #include "common/config_fields.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/kubeletconfig.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
@@ -17,23 +17,9 @@ namespace {
 
 constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 
-Result<void> check_known(const std::string& field, const Value& value,
-                         std::initializer_list<std::string_view> known) {
-  for (const auto& [name, ignored] : value.members()) {
-    if (std::ranges::find(known, name) == known.end()) {
-      return field_error(field, "unknown field \"" + std::string(name) + "\"");
-    }
-  }
-  return {};
-}
-
 Result<void> read_token_attributes(const std::string& field,
                                    api::kubeletconfigv1::ServiceAccountTokenAttributes value,
                                    CredentialProvider& out) {
-  SKIFF_CHECK(check_known(
-      field, value.json(),
-      {"serviceAccountTokenAudience", "requireServiceAccount", "cacheType",
-       "requiredServiceAccountAnnotationKeys", "optionalServiceAccountAnnotationKeys"}));
   out.token_audience = value.service_account_token_audience();
   if (out.token_audience.empty())
     return field_error(field + ".serviceAccountTokenAudience", "is required");
@@ -87,9 +73,6 @@ Result<CredentialProvider> read_provider(const std::string& field,
                                          api::kubeletconfigv1::CredentialProvider value,
                                          const std::string& bin_dir) {
   CredentialProvider out;
-  SKIFF_CHECK(check_known(field, value.json(),
-                          {"name", "matchImages", "defaultCacheDuration", "apiVersion", "args",
-                           "env", "tokenAttributes"}));
   SKIFF_CHECK(read_program(field, value, bin_dir, out));
   out.api_version = value.api_version();
   const std::set<std::string> versions = {"v1", "v1beta1", "v1alpha1"};
@@ -129,8 +112,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
   std::vector<CredentialProvider> out;
   SKIFF_TRY(const std::vector<std::string> files, config_files(path));
   for (const std::string& file : files) {
-    SKIFF_TRY(const std::string text, files::read(file));
-    SKIFF_TRY(const auto document, annotate(api::parse_yaml(text), file));
+    SKIFF_TRY(const Value document, api::read_config_file(file, api::credential_provider_format()));
     const api::kubeletconfigv1::CredentialProviderConfig config(document);
     const auto& version = config.api_version();
     if (config.kind() != "CredentialProviderConfig" ||

@@ -3,13 +3,25 @@
 #include <re2/re2.h>
 
 #include "image/registry.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/config_file.hpp"
 #include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 namespace {
 
 using api::Value;
+
+// `auths` is the older form of configs.NAME.auth. containerd spells `identitytoken`.
+constexpr std::string_view kRegistriesShape = R"(
+mirrors:
+  $each: {endpoint: [text], rewrite: {$each: text}}
+configs:
+  $each:
+    auth: &auth
+      {username: text, password: text, auth: text, identity_token: text, identitytoken: text}
+    tls: {ca_file: text, cert_file: text, key_file: text, insecure_skip_verify: bool}
+auths: {$each: *auth}
+)";
 
 Error registries_error(const std::string& what) { return {Code::invalid, "registries: " + what}; }
 
@@ -49,43 +61,26 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   return out;
 }
 
-// A misspelled key would otherwise leave a mirror or credentials unused without any sign.
-Result<void> check_keys(const Value& object, const std::string& where,
-                        std::initializer_list<std::string_view> known) {
-  if (!object.is_object() && !object.is_null())
-    return registries_error(where + ": expected a mapping");
-  for (const api::Member& m : object.members()) {
-    if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
-    return registries_error(where + ": unsupported key \"" + std::string(m.name) + "\"");
-  }
-  return {};
+Result<void> read_auth(const std::string& name, const Value& given, ImageOptions& options) {
+  if (given.empty()) return {};
+  if (name == "*")
+    return registries_error("the auth of \"*\" would be sent to every registry; name the host");
+  Value auth = Value::object();
+  for (const auto& [key, value] : given.members())
+    auth.set(key == "identity_token" ? "identitytoken" : std::string(key), value);
+  Value auths = Value::object();
+  auths.set(name, std::move(auth));
+  return options.keyring.add_docker_cfg(api::to_json(auths));
 }
 
 Result<void> read_config(const std::string& name, const Value& config, ImageOptions& options) {
-  const std::string where = "configs." + name;
   const Value& tls = config["tls"];
-  SKIFF_CHECK(check_keys(config, where, {"auth", "tls"}));
-  SKIFF_CHECK(check_keys(tls, where + ".tls",
-                         {"insecure_skip_verify", "ca_file", "cert_file", "key_file"}));
-  SKIFF_CHECK(check_keys(config["auth"], where + ".auth",
-                         {"username", "password", "auth", "identity_token", "identitytoken"}));
   RegistrySettings& settings = options.registries[canonical_registry(name)];
   settings.skip_tls_verify = tls["insecure_skip_verify"].as_bool();
   settings.ca_file = tls["ca_file"].as_string();
   settings.cert_file = tls["cert_file"].as_string();
   settings.key_file = tls["key_file"].as_string();
-  if (!config["auth"].is_object()) return {};
-  if (name == "*")
-    return registries_error(where + ".auth would be sent to every registry; name the host");
-  Value auth = Value::object();
-  for (const auto& [key, value] : config["auth"].members()) {
-    if (!value.is_string())
-      return registries_error(where + ".auth." + std::string(key) + ": quote the value");
-    auth.set(key == "identity_token" ? "identitytoken" : std::string(key), value);
-  }
-  Value auths = Value::object();
-  auths.set(name, std::move(auth));
-  return options.keyring.add_docker_cfg(api::to_json(auths));
+  return read_auth(name, config["auth"], options);
 }
 
 }  // namespace
@@ -99,22 +94,21 @@ std::string Mirror::repository(const std::string& original) const {
 }
 
 Result<void> read_registries(std::string_view yaml, ImageOptions& options) {
-  auto document = api::parse_yaml(yaml);
-  if (!document) return registries_error(document.error().message);
-  SKIFF_CHECK(check_keys(*document, "the top level", {"mirrors", "configs"}));
-  for (const api::Member& m : (*document)["mirrors"].members()) {
-    const std::string where = "mirrors." + std::string(m.name);
-    SKIFF_CHECK(check_keys(m.value, where, {"endpoint", "rewrite"}));
-    if (m.value["endpoint"].is_string())
-      return registries_error(where + ".endpoint: expected a list");
+  const auto decoded = api::decode_config(yaml, api::ConfigFormat::parse(kRegistriesShape));
+  if (!decoded) return Error{Code::invalid, decoded.error().message};
+  const Value& document = decoded->document;
+  for (const api::Member& m : document["mirrors"].members()) {
     std::vector<Mirror>& mirrors = options.mirrors[canonical_registry(m.name)];  // even if empty
     for (const Value& endpoint : m.value["endpoint"].items()) {
       SKIFF_TRY(Mirror mirror, read_mirror(endpoint.as_string(), m.value["rewrite"]));
       mirrors.push_back(std::move(mirror));
     }
   }
-  for (const api::Member& m : (*document)["configs"].members()) {
+  for (const api::Member& m : document["configs"].members()) {
     SKIFF_CHECK(read_config(std::string(m.name), m.value, options));
+  }
+  for (const auto& [name, auth] : document["auths"].members()) {
+    if (!document["configs"][name].has("auth")) SKIFF_CHECK(read_auth(name, auth, options));
   }
   return {};
 }

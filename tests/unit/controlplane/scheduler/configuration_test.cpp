@@ -81,9 +81,9 @@ TEST_CASE("profiles choose their plugins") {
 TEST_CASE("invalid scheduler configurations are reported") {
   CHECK(Configuration::parse(api::parse_yaml("{kind: Pod}").value()).error().message ==
         "expected a KubeSchedulerConfiguration of kubescheduler.config.k8s.io/v1");
-  CHECK(rejection("profils: []") == "strict decoding error: unknown field \"profils\"");
+  CHECK(rejection("profils: []") == R"(line 1: unknown key "profils"; did you mean "profiles"?)");
   CHECK(rejection("profiles: [{schedulerName: a, plugins: {filters: {}}}]") ==
-        "strict decoding error: unknown field \"profiles[0].plugins.filters\"");
+        R"(line 1: unknown key "filters" in profiles[0].plugins; did you mean "filter"?)");
   CHECK(rejection("profiles: [{schedulerName: a}, {schedulerName: a}]") ==
         "profiles[1].schedulerName: must be set and unique");
   CHECK(rejection("profiles: [{plugins: {filter: {enabled: [{name: Astrology}]}}}]") ==
@@ -130,11 +130,11 @@ TEST_CASE("a profile's own node affinity holds for every pod") {
 
 TEST_CASE("a scheduler setting of the wrong type is an error") {
   CHECK(rejection("profiles: [{plugins: {score: {enabled: [{name: NodeAffinity, weight: x}]}}}]") ==
-        "profiles.plugins.score.enabled.weight: expected an integer");
-  CHECK(rejection("profiles: {}") == "profiles: expected a list");
+        "line 1: profiles[0].plugins.score.enabled[0].weight: expected an integer");
+  CHECK(rejection("profiles: {}") == "line 1: profiles: expected a list");
   CHECK(rejection("profiles: [{pluginConfig: [{name: InterPodAffinity, args: "
                   "{hardPodAffinityWeight: x}}]}]") ==
-        "InterPodAffinity.hardPodAffinityWeight: expected an integer");
+        "line 1: profiles[0].pluginConfig[0].args.hardPodAffinityWeight: expected an integer");
 }
 
 }  // namespace configuration_test

@@ -83,7 +83,7 @@ TEST_CASE("the command line wins over the file") {
   CHECK(f.disable == std::vector<std::string>{"proxy", "kubelet"});
   const auto wrong = f.flags.load(api::Value::object({{"quite", true}}), "skiff.yaml");
   REQUIRE_FALSE(wrong.has_value());
-  CHECK(wrong.error().message == "unknown flag skiff.yaml: quite; did you mean --quiet?");
+  CHECK(wrong.error().message == "skiff.yaml: unknown flag quite; did you mean --quiet?");
 }
 
 TEST_CASE("help lists flags under their headings and merges a repeated heading") {
