@@ -13,6 +13,7 @@
 #include "engine_versions.hpp"
 #include "image_cache.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
+#include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -23,10 +24,8 @@
 namespace skiff::localcluster {
 namespace {
 
-// Notes in the cache: the configuration of an engine's image, by the engine's ID for it; and that
-// an image has come from an engine, by the cluster's ID.
+// A note in the cache: the configuration of an engine's image, by the engine's ID for it.
 std::string configuration_note(const std::string& id) { return "configuration of " + id; }
-std::string origin_note(const std::string& id) { return "an engine supplied " + id; }
 
 // Running Podman takes time, and creates its storage.
 bool has_used_podman(const HostSession& session) {
@@ -42,35 +41,19 @@ std::optional<EngineImage> describe_engine_image(const commands::ContainerEngine
     const auto ref = runtime::ImageReference::parse(name);
     return ref ? runtime::normalize_reference(*ref, "docker.io") : runtime::ImageReference();
   };
-  const runtime::ImageReference name = full(wanted.to_string());
-  bool is_named = false, is_local = false, is_in_registry = false;
-  for (const api::Value& tag : details["RepoTags"].items()) {
-    const bool exact = full(tag.as_string()).to_string() == name.to_string();
+  const std::string name = full(wanted.to_string()).to_string();
+  const auto is_wanted = [&](const api::Value& tag) {
     // Podman puts this before a name without a registry.
-    is_local = is_local || (exact && name.registry == "localhost") ||
-               tag.as_string() == "localhost/" + wanted.to_string();
-    is_named = is_named || exact || is_local;
-  }
-  if (!is_named) return std::nullopt;
-  for (const api::Value& digest : details["RepoDigests"].items()) {
-    is_in_registry = is_in_registry || full(digest.as_string()).name() == name.name();
-  }
-  EngineImage out{engine, 0, details["Id"].as_string(), commands::creation_time(details)};
+    return full(tag.as_string()).to_string() == name ||
+           tag.as_string() == "localhost/" + wanted.to_string();
+  };
+  if (std::ranges::none_of(details["RepoTags"].items(), is_wanted)) return std::nullopt;
+  EngineImage out{engine, 0, details["Id"].as_string(), commands::creation_time(details), ""};
   if (!out.id.starts_with("sha256:")) out.id.insert(0, "sha256:");
-  // Podman, and Docker with containerd's store, also list digests for the images that they build.
-  out.built = is_local || !is_in_registry || details["Labels"].has("io.buildah.version") ||
-              (details.has("Descriptor") && !details["Identity"].has("Pull"));
-  return out;
-}
-
-// Whether `image` is to replace the cluster's image `id`. Blocks.
-bool supersedes(const EngineImage& image, const std::string& id, const runtime::StoredImage& stored,
-                const runtime::ImageCache& cache, bool sets_owners) {
-  if (id == image.id || cache.recall(configuration_note(image.id)) == stored.config) {
-    return stored.lost_owners && sets_owners;
+  if (const auto& architecture = details["Architecture"].as_string(); !architecture.empty()) {
+    out.platform = fmt::format("{}/{}", details["Os"].as_string_or("linux"), architecture);
   }
-  // What the user has imported or pulled stays until a later build.
-  return cache.recall(origin_note(id)) || (image.built && image.created > stored.added);
+  return out;
 }
 
 Result<UniqueFd> create_archive_file(const std::string& path, uid_t owner) {
@@ -130,17 +113,37 @@ void EngineImages::start(client::HttpClient& client) {
 }
 
 Task<http::Response> EngineImages::respond(const http::Request* request) {
-  const Result<std::string> engine = co_await update(&request->query);
-  co_return http::Response::text(engine ? 200 : 500, engine ? *engine : engine.error().message);
+  const auto name = runtime::ImageReference::parse(request->query.get("image"));
+  if (!name) co_return http::Response::text(400, name.error().message);
+  co_return co_await update(*name);
+}
+
+Task<Result<void>> EngineImages::check_recovered(commands::ContainerEngine engine, std::string key,
+                                                 std::string name) {
+  constexpr Duration kProbeWait = 1s;  // from the start of the probe, which later requests join
+  const auto found = hanging_.find(key);
+  if (found == hanging_.end()) co_return Result<void>();
+  const std::shared_ptr<std::atomic<bool>> hangs = found->second;
+  auto probe = [engine, name, hangs] {
+    if (commands::inspect_image(engine, name)) *hangs = false;
+    return Result<void>();
+  };
+  // Only the flag tells whether the engine has responded.
+  if (*hangs) (void)co_await calls_.run("probe " + key, kProbeWait, std::move(probe));
+  if (*hangs) co_return Error{Code::timeout, engine.name + " does not respond"};
+  co_return Result<void>();
 }
 
 Task<Result<std::optional<EngineImage>>> EngineImages::inspect(const HostSession* session,
                                                                std::string program,
                                                                runtime::ImageReference name) {
   constexpr std::size_t kMaxAnswers = 1000;
-  const std::string key = fmt::format("{} {} {}", session->uid, program, name.to_string());
+  const std::string engine_key = fmt::format("{} {}", session->uid, program);
+  const std::string key = engine_key + " " + name.to_string();
+  const commands::ContainerEngine engine{program, session->launcher, session->environment()};
   const std::uint64_t earlier_inspections = inspection_count_;
   const KeyedMutex::Lock lock = co_await inspections_.lock(key);
+  SKIFF_CO_CHECK(co_await check_recovered(engine, engine_key, name.to_string()));
   // An answer from before this request may predate a build, unless the version shows otherwise.
   const std::uint64_t number = ++inspection_count_;
   const std::optional<std::string> version =
@@ -151,7 +154,6 @@ Task<Result<std::optional<EngineImage>>> EngineImages::inspect(const HostSession
       co_return answer.image;
     }
   }
-  const commands::ContainerEngine engine{program, session->launcher, session->environment()};
   auto run = [engine, text = name.to_string()] { return commands::inspect_image(engine, text); };
   const Result<api::Value> details =
       co_await calls_.run(key, IsolatedCalls::kNoLimit, std::move(run));
@@ -162,6 +164,8 @@ Task<Result<std::optional<EngineImage>>> EngineImages::inspect(const HostSession
     answer.image = std::move(image);
   } else {
     answer.image = details.error();
+    log::warn("up", "failed to ask for an image", {{"error", details.error()}});
+    hanging_[engine_key] = std::make_shared<std::atomic<bool>>(true);
   }
   if (answers_.size() >= kMaxAnswers) answers_.clear();
   co_return answers_.insert_or_assign(key, std::move(answer)).first->second.image;
@@ -183,30 +187,38 @@ Task<Result<std::optional<EngineImage>>> EngineImages::find(runtime::ImageRefere
   co_return newest;
 }
 
-Task<Result<std::string>> EngineImages::update(const http::Query* query) {
-  SKIFF_CO_TRY(const auto name, runtime::ImageReference::parse(query->get("image")));
-  const std::string id(query->get("has"));
-  const std::uint64_t earlier_loads = load_count_;
-  SKIFF_CO_TRY(const std::optional<EngineImage> image, co_await find(name));
-  if (!image) co_return std::string();
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
-  const std::string node = cmdutil::node_name(settings.number_of_node(query->get("node")));
-  const bool is_wanted = co_await env_.blocking->run([&] {
-    if (id.empty()) return image->built;
-    auto stored = runtime::read_stored_image(cluster_.file("node-1/images"), id);
-    if (!stored) stored = runtime::read_stored_image(cluster_.file(node + "/images"), id);
-    // An image that has just been removed is missing here.
-    return stored ? supersedes(*image, id, *stored, cache_, sets_owners_) : image->built;
-  });
-  if (!is_wanted) co_return std::string();
-  while (client_ == nullptr) co_await started_.wait();
-  const KeyedMutex::Lock lock = co_await loads_.lock(name.to_string());
-  const auto last = last_loads_[name.to_string()];
-  if (last.first != image->id || last.second <= earlier_loads) {  // or another pod was faster
-    SKIFF_CO_CHECK(co_await load(*image, name.to_string()));
-    last_loads_[name.to_string()] = {image->id, ++load_count_};
+bool EngineImages::is_wanted(const EngineImage& image, const std::string& name) const {
+  const auto held = runtime::read_stored_image(cluster_.file("node-1/images"), name);
+  if (held && held->origin == runtime::TagOrigin::host &&
+      (held->id == image.id || cache_.recall(configuration_note(image.id)) == held->config)) {
+    return held->lost_owners && sets_owners_;
   }
-  co_return image->engine.name;
+  // Each node has the tags that it has pulled.
+  const auto stores = stores_in(cluster_.directory());
+  return !stores || std::ranges::none_of(*stores, [&](const std::string& store) {
+    const auto stored = runtime::read_stored_image(store, name);
+    return stored && stored->origin > runtime::TagOrigin::host;
+  });
+}
+
+Task<http::Response> EngineImages::update(runtime::ImageReference name) {
+  const Result<std::optional<EngineImage>> found = co_await find(name);
+  if (!found) co_return http::Response::text(504, found.error().message);
+  if (!*found) co_return http::Response::text(200, "");
+  const EngineImage& image = **found;
+  if (!image.platform.empty() && image.platform != fmt::format("linux/{}", kArchitecture)) {
+    co_return http::Response::text(
+        409, fmt::format("{} has it for {}; to run it anyway, use skiff image load",
+                         image.engine.name, image.platform));
+  }
+  const std::string text = name.to_string();
+  const KeyedMutex::Lock lock = co_await loads_.lock(text);
+  if (!co_await env_.blocking->run([&] { return is_wanted(image, text); }))
+    co_return http::Response::text(200, "");
+  while (client_ == nullptr) co_await started_.wait();
+  const Result<void> loaded = co_await load(image, text);
+  co_return http::Response::text(loaded ? 200 : 500,
+                                 loaded ? image.engine.name : loaded.error().message);
 }
 
 Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
@@ -221,7 +233,7 @@ Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
     if (!config) return Error{Code::not_found, "the image is new"};
     return write_archive_without_layers(*config, partial);
   });
-  if (written && co_await commands::import_cluster_image(client_, server, partial, name))
+  if (written && co_await commands::import_host_image(client_, server, partial, name))
     co_return Result<void>();
   auto save = [image, whole]() -> Result<void> {
     SKIFF_CHECK(create_archive_file(whole, image.user));
@@ -229,12 +241,11 @@ Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
   };
   SKIFF_CO_CHECK(co_await calls_.run(whole, IsolatedCalls::kNoLimit, std::move(save)));
   SKIFF_CO_TRY(const std::string id,
-               co_await commands::import_cluster_image(client_, server, whole, name));
+               co_await commands::import_host_image(client_, server, whole, name));
   log::info("up", "loaded an image", {{"image", name}, {"from", image.engine.name}, {"id", id}});
   co_return co_await env_.blocking->run([&]() -> Result<void> {
     SKIFF_TRY(const runtime::StoredImage stored, runtime::read_stored_image(store, id));
-    cache_.remember(configuration_note(image.id), stored.config);
-    cache_.remember(origin_note(id), "");
+    if (!stored.config.empty()) cache_.remember(configuration_note(image.id), stored.config);
     return {};
   });
 }

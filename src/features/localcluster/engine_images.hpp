@@ -1,9 +1,11 @@
-// Gives a local cluster the images that the user builds with Docker or Podman. Before a container
-// starts, its node asks the supervisor, which imports the image as `skiff image load` does if the
-// cluster lacks it or has an older one. See docs/decisions/0098-image-cache.md.
+// Gives a local cluster the images that the user's Docker or Podman has. Before a container first
+// starts, its node asks the supervisor, which imports the image unless the cluster has it already,
+// or the user has fixed its tag. See docs/decisions/0098-image-cache.md.
 #pragma once
 
+#include <atomic>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -12,7 +14,6 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
-#include "skiff/lib/base/lru_map.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
@@ -20,9 +21,10 @@
 
 namespace skiff::localcluster {
 
-// On the registry's port, with the token of RegistryLogins: GET with ?image=NAME&node=NODE&has=ID,
-// where ID is that of the node's image of this name, or empty. The status is 200 once the node has
-// the image that it should run, and the body names the engine if one has supplied it.
+// On the registry's port, with the token of RegistryLogins: GET with ?image=NAME. The status is 200
+// once the cluster has the image that it should run, and the body names the engine if one has just
+// supplied it. Otherwise the body has the cause, and the status is 409 for an image of another
+// platform, 504 if an engine does not respond, and 500 if the import has failed.
 inline constexpr const char* kEngineImagesPath = "/engine-images";
 
 struct EngineImage {
@@ -30,7 +32,7 @@ struct EngineImage {
   uid_t user = 0;  // who runs the engine
   std::string id;  // "sha256:HEX"; of the configuration, or with containerd's store, the manifest
   WallTime created{};
-  bool built = false;  // as far as the engine tells; otherwise, it was pulled
+  std::string platform;  // "OS/ARCHITECTURE"; "" if the engine does not say
 };
 
 class EngineImages {
@@ -49,12 +51,16 @@ class EngineImages {
     Result<std::optional<EngineImage>> image;
   };
 
+  // Fails with timeout, without much of a wait, if the engine has hung and still does not respond.
+  Task<Result<void>> check_recovered(commands::ContainerEngine engine, std::string key,
+                                     std::string name);
   Task<Result<std::optional<EngineImage>>> inspect(const HostSession* session, std::string program,
                                                    runtime::ImageReference name);
   // The newest image of that name in any engine.
   Task<Result<std::optional<EngineImage>>> find(runtime::ImageReference name);
-  // Returns the name of the engine, or "" if the node's image is to stay.
-  Task<Result<std::string>> update(const http::Query* query);
+  // Whether the cluster lacks `image` under this name, and its tag is not fixed. Blocks.
+  bool is_wanted(const EngineImage& image, const std::string& name) const;
+  Task<http::Response> update(runtime::ImageReference name);
   Task<Result<void>> load(EngineImage image, std::string name);
 
   Env env_;
@@ -68,11 +74,9 @@ class EngineImages {
   KeyedMutex inspections_;                 // by user, engine and name
   std::map<std::string, Answer> answers_;  // likewise
   std::uint64_t inspection_count_ = 0;
+  // By user and engine: its last call has timed out. Calls that nobody waits for clear it.
+  std::map<std::string, std::shared_ptr<std::atomic<bool>>> hanging_;
   KeyedMutex loads_;  // by name
-  std::uint64_t load_count_ = 0;
-  // By name, the engine's ID of the image that was loaded last, and load_count_ afterwards. Only
-  // requests that have waited for that load need it.
-  LruMap<std::pair<std::string, std::uint64_t>> last_loads_{256};
 };
 
 }  // namespace skiff::localcluster

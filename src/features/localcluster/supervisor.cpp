@@ -87,8 +87,9 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
     if (const auto settings = cluster.settings()) {
       for (std::string& node : nodes) node = settings->name_of_node(cmdutil::node_number(node));
     }
-    const Result<commands::PruneResult> pruned =
-        co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
+    const auto kept = co_await env.blocking->run([&] { return commands::images_of_pods(cluster); });
+    const Result<commands::PruneResult> pruned = co_await commands::prune_cluster_images(
+        client, nodes, commands::PruneScope::replaced, kept);
     const bool trimmed = co_await trim_image_cache(env, cluster);
     due = trimmed && pruned && !pruned->any_in_use ? TimePoint::max()
                                                    : env.clock->now() + backoff.next();

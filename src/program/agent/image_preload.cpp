@@ -82,10 +82,11 @@ Task<void> ImagePreload::load(runtime::ImageService* images, std::string name,
   const auto read =
       co_await env_.blocking->run([path] { return api::read_record<ImportRecord>(path); });
   ImportRecord record = read ? *read : ImportRecord();
-  const auto present = co_await images->list();
-  if (present && record[name].version == version &&
-      std::ranges::includes(names_of_images(*present), record[name].images))
-    co_return;
+  bool is_current = record[name].version == version;
+  // A later import or pull may have moved a tag, also under another spelling.
+  for (const std::string& image : record[name].images)
+    is_current = is_current && co_await images->resolve(image);
+  if (is_current) co_return;
   const auto loaded = co_await load_image_file(env_, images, directory_ + "/" + name);
   if (!loaded) {
     log::warn("agent", "failed to preload images", {{"error", loaded.error()}});

@@ -486,8 +486,8 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
   // The kubelet would create them without a record. It reports a failure for each pod.
   (void)sys::create_host_directories(o.log_dir);
   (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
-  o.reuse_last_image =
-      o.autonomous || !node_.agent || o.node_labels.contains(wellknown::kLocalCluster);
+  o.always_keep_last_image = o.node_labels.contains(wellknown::kLocalCluster);
+  o.reuse_last_image = o.autonomous || !node_.agent || o.always_keep_last_image;
   const Result<void> limited = co_await runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
   if (!limited)
     log::warn("agent", "failed to enforce the reserved resources", {{"error", limited.error()}});

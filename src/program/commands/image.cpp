@@ -24,6 +24,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/node/kubelet/pod_images.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
@@ -88,7 +89,8 @@ Result<void> ImageSpool::create(std::string directory) {
   const bool change_owner = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
   if (directory.empty()) directory = cmdutil::getenv_or_empty("TMPDIR");
   if (directory.empty()) directory = "/var/tmp";
-  std::string path = std::filesystem::absolute(directory, ec) / "skiff-import-XXXXXX";
+  std::string path = std::filesystem::canonical(directory, ec) / "skiff-import-XXXXXX";
+  if (ec) return errno_error(ec.value(), "failed to create a file in " + directory);
   file_.reset(::mkostemp(path.data(), O_CLOEXEC));
   if (!file_) return errno_error(errno, "failed to create a file in " + directory);
   path_ = path;
@@ -243,6 +245,12 @@ Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall cal
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
   SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
   if (call.path == "/import") nodes.erase(nodes.begin(), nodes.end() - 1);
+  if (call.path == "/import" && !args.local) {  // its nodes see none of this user's files
+    const std::string path(call.query.get("path"));
+    SKIFF_CO_TRY(const std::string id,
+                 co_await upload_archive(env, client.get(), nodes.front(), path));
+    call.query.add("upload", id);
+  }
   const bool any_node = call.path == "/tag" || call.path == "/rm";
   Result<ImageList> merged = Error{Code::not_found, ""};
   std::set<std::string> seen;
@@ -267,8 +275,8 @@ Task<Result<ImageList>> call_store(Env env, runtime::ImageStore* store, std::str
   if (call.path == "/import") {
     SKIFF_CO_TRY(out.items, co_await store->import_archive(get("path"), get("name")));
   } else if (call.path == "/pull") {
-    auto finished = co_await race_for(store->pull(get("ref"), {}, runtime::LayerCheck::content),
-                                      show_pull_progress(env, store));
+    auto finished =
+        co_await race_for(store->pull_chosen(get("ref")), show_pull_progress(env, store));
     SKIFF_CO_TRY(out.items.emplace_back(), std::move(*finished));
   } else if (call.path.empty()) {
     SKIFF_CO_TRY(out.items, co_await store->list());
@@ -351,7 +359,9 @@ Task<Result<ImageList>> run_prune(Env env, Arguments args) {
   if (args.data_dir.empty()) {
     SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
     SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
-    SKIFF_CO_TRY(result, co_await prune_cluster_images(client.get(), nodes, scope));
+    SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
+    const auto kept = target.local ? images_of_pods(*target.local) : std::set<std::string>();
+    SKIFF_CO_TRY(result, co_await prune_cluster_images(client.get(), nodes, scope, kept));
     if (args.local) {
       SKIFF_CO_CHECK(co_await prune_local_registry(env, client.get(), nodes, &args));
     } else {
@@ -362,7 +372,9 @@ Task<Result<ImageList>> run_prune(Env env, Arguments args) {
     const NodeCall list{http::Method::get, "", {}};
     SKIFF_CO_TRY(const auto images, co_await call_local_kubelet(env, args, list));
     if (!images) co_return unavailable("failed to prune images: the node is not running");
-    SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
+    const auto kept = kubelet::images_of_pods(args.data_dir + "/kubelet");
+    SKIFF_CO_TRY(result,
+                 co_await prune_images({std::bind_front(call_own_node, env, args)}, scope, kept));
   }
   co_return ImageList{std::move(result.removed)};
 }
@@ -388,8 +400,8 @@ Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
   }
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
-  const bool is_visible = !args.local || args.local->share_home == cmdutil::HomeSharing::read_write;
-  if (is_visible && std::filesystem::is_regular_file(path, ec)) return path;
+  // The nodes of a local cluster see only its directory.
+  if (!args.local && std::filesystem::is_regular_file(path, ec)) return path;
   return spool.copy(file.get(), directory);  // such as <(docker save NAME)
 }
 
@@ -411,8 +423,7 @@ Task<Result<ImageList>> execute_image_command(Env env, Arguments args) {
     SKIFF_CO_TRY(positional[0], prepare_archive(args, spool, target.data_dir));
   }
   http::Query query;
-  if (verb == "import")
-    query.add("path", via_api_server ? cmdutil::path_on_node(positional[0]) : positional[0]);
+  if (verb == "import") query.add("path", positional[0]);
   if (!args.name.empty()) query.add("name", args.name);
   if (verb != "import" && !positional.empty()) query.add("ref", positional[0]);
   if (verb == "tag") query.add("to", positional[1]);

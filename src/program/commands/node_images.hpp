@@ -16,6 +16,7 @@ struct NodeCall {
   http::Method method = http::Method::post;
   std::string path;  // below /images
   http::Query query;
+  std::string body = {};
 };
 
 // Sends a call to one image store, and returns the list of images in the response. Fails with
@@ -28,7 +29,12 @@ Error image_api_error(const http::ClientResponse& response);
 // Sends the call through the API server. `client` outlives the task.
 Task<Result<ImageList>> call_node(client::HttpClient* client, std::string node, NodeCall call);
 
+// Sends the archive at `path` to a node that cannot read it. Returns the ID to import it by.
+Task<Result<std::string>> upload_archive(Env env, client::HttpClient* client, std::string node,
+                                         std::string path);
+
 // The stores before the last one may use its images in place.
-Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope);
+Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope,
+                                       std::set<std::string> kept);
 
 }  // namespace skiff::commands

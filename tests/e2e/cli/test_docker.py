@@ -67,7 +67,6 @@ def root():
     user.run(user.home / "kind", "create", "cluster")
     build(user, "loaded", "loaded:1")
     user.run(user.home / "kind", "load", "docker-image", "loaded:1")
-    user.run("docker", "rmi", "loaded:1")  # or the cluster would take it by itself
     api = Api.from_kubeconfig(user.config, "kind-kind")
     assert page(api, "web", "loaded:1", imagePullPolicy="Never") == "loaded"
     return user

@@ -298,14 +298,16 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     assert word(api, "unchanged", "shop") == "first"
     assert "Loaded" not in [e["reason"] for e in api.list("event", fieldSelector="involvedObject.name=unchanged")]
 
-    # What the user imports stays until there is a newer build, and what Podman has pulled is not a build.
+    # What the user imports stays until it is removed, and what Podman has pulled counts too.
     user.load(layer_of(word=b"imported"), name="shop:latest")
-    assert word(api, "imported", "shop") == "imported"
     build(user, "later", "shop")
+    assert word(api, "imported", "shop") == "imported"
+    api.delete("pod", "imported")
+    wait_for("the removal", lambda: user.skiff("image rm shop", ok=False).returncode == 0)
     assert word(api, "later", "shop") == "later"
     hub.push("pulled")
     user.run("podman", "pull", "-q", "--tls-verify=false", "localhost:5000/pulled:1")
-    assert "not present" in failure(api, "pulled", "localhost:5000/pulled:1", "Never")
+    assert word(api, "pulled", "localhost:5000/pulled:1", "Never") == "pulled"
 
     user.skiff("down one")
     wrapper = '#!/bin/sh\necho "$@" >> ~/calls\n[ "$1" = save ] && echo no space >&2 && exit 1\n'
@@ -322,9 +324,11 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
 
 @needs_podman
 @pytest.mark.full
-def test_a_cluster_with_kinds_node_names_gets_builds_too(user):
+def test_a_cluster_with_kinds_node_names_gets_builds_on_request(user):
     user.run("ln", "-sf", user.binary, "kind")
     user.run(user.home / "kind", "create", "cluster")
+    user.skiff("stop kind")
+    user.skiff("up kind --logins")
     build(user, "kind", "shop:kind")
     assert word(Api.from_kubeconfig(user.config, "kind-kind"), "shop", "shop:kind", "Never") == "kind"
 

@@ -8,7 +8,7 @@ import pytest
 
 from api import Api, tls_context
 from common import sh, wait_for
-from images import Registry
+from images import Registry, layer_of
 from manifests import busybox_pod
 from node_state import reset_as_by_reboot
 from nodes import Server
@@ -80,6 +80,20 @@ def test_pod_restarts_after_a_reboot_without_its_registry(server):
     reset_as_by_reboot(server.state)
     server.start()
     wait_container(server.api, "app", lambda status: status["restartCount"] == 1 and status["ready"])
+
+
+def test_an_imported_image_stands_in_and_is_kept_at_a_restart(server, api):
+    name = server.load(layer_of(word=b"first"), name="127.0.0.1:1/imported:latest")
+    script = "until [ -e /tmp/exit ]; do sleep 0.1; done"
+    policies = {"always": "Always", "present": "IfNotPresent"}
+    pods = [busybox_pod(pod, script, {"image": name, "imagePullPolicy": policies[pod]}) for pod in policies]
+    start_pods(api, *pods)
+    api.wait_event("always", "UsingLocalImage", "connection refused")
+    server.load(layer_of(word=b"second"), name=name)
+    for pod in policies:
+        api.sh(pod, "echo > /tmp/exit", ok=False)
+        wait_container(api, pod, lambda status: status["restartCount"] == 1 and status["ready"])
+        assert api.sh(pod, "cat /word") == "first"
 
 
 def test_advice_fits_the_cause(server, api, tmp_path):

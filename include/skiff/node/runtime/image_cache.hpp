@@ -18,9 +18,9 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
 
@@ -81,11 +81,16 @@ class ImageCache {
 Result<std::set<std::string>> layers_of_store(const std::string& store);
 
 struct StoredImage {
-  std::string config;        // the document
-  WallTime added{};          // when it was last pulled or imported
-  bool lost_owners = false;  // it was unpacked without the users that own its files
+  std::string id;
+  std::string config;                    // the document; "" if it is damaged
+  TagOrigin origin = TagOrigin::pulled;  // of the name that was asked for
+  bool lost_owners = false;              // it was unpacked without the users that own its files
 };
-// `id` is "sha256:HEX".
-Result<StoredImage> read_stored_image(const std::string& store, const std::string& id);
+// `ref` is as for ImageStore::resolve(), with Docker Hub as the default registry.
+Result<StoredImage> read_stored_image(const std::string& store, const std::string& ref);
+
+// For a store that was copied from a save, and is not in use: from now on, the host's images move
+// none of its tags.
+Result<void> keep_stored_tags(const std::string& store);
 
 }  // namespace skiff::runtime

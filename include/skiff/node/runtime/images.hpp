@@ -96,6 +96,15 @@ class ImageAccess {
   std::optional<std::vector<std::string>> identities_;
 };
 
+// How a tag came to name its image. One that is given to the same image again keeps the later of
+// the two values.
+enum class TagOrigin : std::uint8_t {
+  pulled,  // for a pod or from a preload list; anything moves it
+  host,    // a copy of the image in the host's container engine; anything moves it
+  chosen,  // pulled by an administrator, or before a save; the host's image does not move it
+  loaded,  // imported or tagged by an administrator, and moved only by one
+};
+
 struct Image {
   std::string id;                    // "sha256:..." of the configuration
   std::vector<std::string> tags;     // "localhost:5000/web:1", short names as "busybox:latest"
@@ -106,8 +115,14 @@ struct Image {
   bool pinned = false;              // built in: cannot be removed
   bool replaced = false;            // its last tag has moved to another image
   bool wrong_owners = false;        // pulling it again may give its files their real owners
+  bool imported = false;            // it has come from an archive, or was tagged by hand
+  // From ImageStore::resolve(), that of the name that was asked for.
+  TagOrigin origin = TagOrigin::pulled;
   ImageAccess access;
 };
+
+// The reason of a failed pull in which no registry or mirror told which image has the name.
+inline constexpr ErrorReason kUnresolvedName{"UnresolvedName"};
 
 // Without the ports and labels, which a container does not need.
 void json_fields(api::JsonFields& f, ImageConfig& c);
@@ -276,6 +291,8 @@ class ImageStore final : public ImageService {
   // namespace of the first caller.
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
                            LayerCheck check = LayerCheck::metadata, std::string ns = "") override;
+  // An administrator's pull: also reads all layers, and moves a tag of any origin.
+  Task<Result<Image>> pull_chosen(std::string ref);
   // Like pull(), but asks no registry: takes from the cache of a local cluster the image that had
   // this name at its last pull by any cluster. That pull must have needed no credential, or one
   // that this call would use. Fails with not_found.
@@ -294,7 +311,12 @@ class ImageStore final : public ImageService {
   // zstd, xz, bzip2). `path` "-" is standard input. `name`, when given, overrides the name of the
   // archive's only image. The returned images list only the tags from this import. Checks the
   // content of layers that are already present, and replaces damaged ones.
-  Task<Result<std::vector<Image>>> import_archive(std::string path, std::string name = "");
+  Task<Result<std::vector<Image>>> import_archive(std::string path, std::string name = "",
+                                                  TagOrigin origin = TagOrigin::loaded);
+  // Receives an archive in pieces, in order. `id` is a UUID that the sender has chosen.
+  Task<Result<void>> append_upload(std::string id, std::uint64_t offset, std::string piece);
+  // Imports that archive, and removes it. open() removes those that were never imported.
+  Task<Result<std::vector<Image>>> import_upload(std::string id, std::string name);
 
   // Reads all files from the disk, slowly, and repairs them. Writes nothing if they are intact.
   // Layers in a cache are not checked.
@@ -341,6 +363,7 @@ bool image_matches(std::string_view pattern, std::string_view name);
 // Tells pulled images from imported ones, which no registry can supply again.
 
 // Whether `tag` ("NAME:TAG") came from a registry: a pull also records "NAME@DIGEST" in `digests`.
+// A CRI runtime, and an index from before TagOrigin, have no other record of that.
 bool is_pulled_tag(const std::string& tag, const auto& digests) {
   const std::string prefix = tag.substr(0, tag.rfind(':')) + "@";
   return std::ranges::any_of(digests, [&](const std::string& d) { return d.starts_with(prefix); });
@@ -349,7 +372,7 @@ bool is_pulled_tag(const std::string& tag, const auto& digests) {
 // Whether `image`, which has `tags` and `digests`, can be pulled again under all of its names.
 bool is_pulled(const auto& image) {
   const auto pulled = [&](const std::string& tag) { return is_pulled_tag(tag, image.digests); };
-  return !image.digests.empty() && std::ranges::all_of(image.tags, pulled);
+  return !image.imported && !image.digests.empty() && std::ranges::all_of(image.tags, pulled);
 }
 
 // The USER of an image: "", "user" or "user:group", each part a name or a number (OCI image-spec,

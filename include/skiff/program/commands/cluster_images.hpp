@@ -1,11 +1,13 @@
 // The images on the nodes of a local cluster, through the API server.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/node/runtime/images.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::commands {
 
@@ -21,14 +23,19 @@ struct PruneResult {
   bool any_in_use = false;  // an image in the scope was kept
 };
 
-// `nodes` are the names of all running nodes, with the server last. `client` outlives the task.
-// Fails if a node does not respond, because it may use the server's images.
-Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
-                                               std::vector<std::string> nodes, PruneScope scope);
+// The IDs or digests of the images that pods restart with, also on stopped nodes. Blocks.
+std::set<std::string> images_of_pods(const cmdutil::LocalCluster& cluster);
 
-// Imports the only image of the archive at `path` on the node `server` as `name`, and returns its
-// ID.
-Task<Result<std::string>> import_cluster_image(client::HttpClient* client, std::string server,
-                                               std::string path, std::string name);
+// `nodes` are the names of all running nodes, with the server last. `client` outlives the task.
+// Fails if a node does not respond, because it may use the server's images. `kept` is as from
+// images_of_pods().
+Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
+                                               std::vector<std::string> nodes, PruneScope scope,
+                                               std::set<std::string> kept);
+
+// Imports the only image of the archive at `path` on the node `server` as `name`, with the origin
+// runtime::TagOrigin::host, and returns its ID.
+Task<Result<std::string>> import_host_image(client::HttpClient* client, std::string server,
+                                            std::string path, std::string name);
 
 }  // namespace skiff::commands

@@ -15,6 +15,7 @@
 
 #include "cluster_network.hpp"
 #include "host_ports.hpp"
+#include "image_cache.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -292,7 +293,12 @@ Result<void> SavedCluster::share_into(const std::string& to) {
 }
 
 Result<void> SavedCluster::restore_files(const std::string& staged) const {
-  return run_as_cluster_root([&] { return sys::copy_tree(directory, staged, saved_files); });
+  return run_as_cluster_root([&]() -> Result<void> {
+    SKIFF_CHECK(sys::copy_tree(directory, staged, saved_files));
+    SKIFF_TRY(const auto stores, stores_in(staged));
+    for (const std::string& store : stores) SKIFF_CHECK(runtime::keep_stored_tags(store));
+    return {};
+  });
 }
 
 Result<PodNames> SavedCluster::restore_database(const std::string& staged,

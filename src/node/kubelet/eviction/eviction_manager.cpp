@@ -8,6 +8,7 @@
 #include "common/pod.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/kubelet/pod_images.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/node/runtime/images.hpp"
 
@@ -372,6 +373,9 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted,
   if (!images) co_return freed;
   const TimePoint now = env_.clock->now();
   std::set<std::string> in_use;
+  if (wanted > 0) {
+    in_use = co_await env_.blocking->run([this] { return images_of_pods(options_.root_dir); });
+  }
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
     in_use.insert(c.config.image_id);
     in_use.insert(c.config.volume_images.begin(), c.config.volume_images.end());

@@ -6,32 +6,35 @@
 
 namespace skiff::kubelet {
 
-HostImages::HostImages(Env env, runtime::ImageService& images, const std::string& root_dir,
-                       std::string node_name)
-    : env_(env), images_(images), node_name_(std::move(node_name)) {
+HostImages::HostImages(Env env, runtime::ImageService& images, const std::string& root_dir)
+    : env_(env), images_(images) {
   // The store has read the same file, and does not open if that fails.
   const auto settings =
       runtime::LocalNodeSettings::read(std::filesystem::path(root_dir).parent_path() / "images");
   if (settings) settings_ = *settings;
 }
 
-Task<Result<std::string>> HostImages::update(runtime::ImageReference name) {
+Task<HostUpdate> HostImages::update(runtime::ImageReference name) {
+  using enum HostUpdate::Outcome;
   if (settings_.engine_url.empty() || !name.digest.empty() || images_.store() == nullptr)
-    co_return std::string();
+    co_return HostUpdate();
   const Result<runtime::Image> present = co_await images_.resolve(name.to_string());
-  if (present && present->pinned) co_return std::string();
+  if (present && (present->pinned || present->origin > runtime::TagOrigin::host))
+    co_return HostUpdate();
   http::Query query;
   query.add("image", name.to_string());
-  query.add("node", node_name_);
-  query.add("has", present ? present->id : "");
   http::ClientRequest request;
   request.url = settings_.engine_url + "?" + query.to_string();
   request.headers.add("Authorization", "Bearer " + settings_.logins_token);
   request.timeout = 1h;  // for large images
   http::Client client(env_, http::ClientOptions());
-  SKIFF_CO_TRY(auto response, co_await client.request(std::move(request)));
-  if (response.status != 200) co_return unavailable(response.body);
-  co_return std::move(response.body);
+  auto response = co_await client.request(std::move(request));
+  if (!response) co_return HostUpdate{unknown, response.error().message};
+  HostUpdate out{failed, std::move(response->body)};
+  if (response->status == 200) out.outcome = out.text.empty() ? unchanged : loaded;
+  if (response->status == 409) out.outcome = unusable;
+  if (response->status == 504) out.outcome = unknown;
+  co_return out;
 }
 
 }  // namespace skiff::kubelet

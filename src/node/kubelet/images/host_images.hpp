@@ -1,5 +1,5 @@
-// On a node of a local cluster, asks its supervisor for the images that the user has built with
-// Docker or Podman. The protocol is in features/localcluster/engine_images.hpp.
+// On a node of a local cluster, asks its supervisor for the images of the user's Docker or
+// Podman. The protocol is in features/localcluster/engine_images.hpp.
 #pragma once
 
 #include <string>
@@ -9,20 +9,29 @@
 
 namespace skiff::kubelet {
 
+struct HostUpdate {
+  enum class Outcome : std::uint8_t {
+    unchanged,  // the node has the host's image already, or the host has none
+    loaded,     // `text` names the engine
+    unusable,   // in these, `text` says why
+    unknown,    // an engine does not respond
+    failed,     // the host has an image that the node lacks
+  };
+  Outcome outcome = Outcome::unchanged;
+  std::string text;
+};
+
 class HostImages {
  public:
   // `root_dir` is the kubelet's, which is beside the image store. `images` outlives this.
-  HostImages(Env env, runtime::ImageService& images, const std::string& root_dir,
-             std::string node_name);
+  HostImages(Env env, runtime::ImageService& images, const std::string& root_dir);
 
-  // Returns once the node has the host's image of this name, if there is one. The result is the
-  // name of the engine that it was loaded from, or "" if nothing was loaded.
-  Task<Result<std::string>> update(runtime::ImageReference name);
+  // Returns once the node has the host's image of this name, unless the user has fixed the tag.
+  Task<HostUpdate> update(runtime::ImageReference name);
 
  private:
   Env env_;
   runtime::ImageService& images_;
-  std::string node_name_;
   runtime::LocalNodeSettings settings_;
 };
 

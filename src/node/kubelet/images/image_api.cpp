@@ -78,16 +78,29 @@ Task<http::Response> handle_images(runtime::ImageService* images, http::Request 
   } else if (request.method != http::Method::post) {
     co_return http::Response::text(405, "method not allowed\n");
   } else if (store == nullptr &&
-             (request.path == "/images/import" || request.path == "/images/tag")) {
+             (request.path == "/images/import" || request.path == "/images/upload" ||
+              request.path == "/images/tag")) {
     result = bad_request(
         "this node uses a CRI runtime, and the CRI cannot import or tag images; for containerd, "
         "use ctr --namespace k8s.io images");
   } else if (request.path == "/images/import") {
     const std::string path(request.query.get("path"));
     const std::string name(request.query.get("name"));
-    result = co_await store->import_archive(path, name);
+    const std::string upload(request.query.get("upload"));
+    const auto origin = request.query.get("origin") == "host" ? runtime::TagOrigin::host
+                                                              : runtime::TagOrigin::loaded;
+    auto importing = upload.empty() ? store->import_archive(path, name, origin)
+                                    : store->import_upload(upload, name);
+    result = co_await std::move(importing);
+  } else if (request.path == "/images/upload") {
+    const auto offset = parse_integer<std::uint64_t>(request.query.get("offset"));
+    if (!offset) co_return http::Response::text(400, "the offset must be a number\n");
+    const Result<void> done = co_await store->append_upload(std::string(request.query.get("id")),
+                                                            *offset, std::move(request.body));
+    if (!done) result = done.error();
   } else if (request.path == "/images/pull") {
-    Result<runtime::Image> image = co_await images->pull(ref, {}, runtime::LayerCheck::content);
+    auto pulling = store != nullptr ? store->pull_chosen(ref) : images->pull(ref);
+    Result<runtime::Image> image = co_await std::move(pulling);
     if (image) {
       result->push_back(std::move(*image));
     } else {

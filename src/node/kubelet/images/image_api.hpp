@@ -8,6 +8,8 @@ namespace skiff::kubelet {
 
 // GET /images lists images, and /images/pulls the progress of pulls. POST takes
 // /images/import?path=&name=, /images/pull?ref=, /images/tag?ref=&to= and /images/rm?ref=.
+// An import with &origin=host is a copy of the host's image (runtime::TagOrigin). With ?upload=ID
+// in place of the path, it takes the bodies that were posted to /images/upload?id=ID&offset=.
 Task<http::Response> handle_images(runtime::ImageService* images, http::Request request);
 
 // True for the paths that send_layer() serves.

@@ -43,18 +43,16 @@ wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_
 
 }  // namespace
 
-ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, corev1::Container container) {
-  return {container.image(), container.image_pull_policy(), container_field(pod, container)};
+ImagePuller::PullRequest ImagePuller::request_for(corev1::Pod pod, corev1::Container container,
+                                                  std::string last) {
+  return {container.image(), container.image_pull_policy(), container_field(pod, container),
+          std::move(last)};
 }
 
-// An imported or built-in image with a short name has no source registry. Pulling it from the
-// default registry would fetch an unrelated image.
-bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image& local) const {
-  if (request.policy != corev1::PullPolicy::kAlways || local.pinned) return false;
+bool ImagePuller::asks_registry(const PullRequest& request) const {
   const auto name = runtime::ImageReference::parse(request.image);
-  if (!name || !name->registry.empty()) return true;
-  const bool has_exact_tag = std::ranges::count(local.tags, name->to_string()) > 0;
-  return !has_exact_tag && !options_.default_registry.empty();
+  return request.policy == corev1::PullPolicy::kAlways && name &&
+         !(name->registry.empty() && options_.default_registry.empty());
 }
 
 runtime::ImageAccess ImagePuller::access_to(const PullRequest& request,
@@ -74,16 +72,18 @@ runtime::ImageAccess ImagePuller::access_to(const PullRequest& request,
   return trusted ? image.access : runtime::ImageAccess::only({});
 }
 
-Task<bool> ImagePuller::would_pull(PodPtr pod, corev1::Container container) {
-  const auto request = request_for(*pod, container);
+Task<bool> ImagePuller::would_pull(PodPtr pod, corev1::Container container, std::string last) {
+  const auto request = request_for(*pod, container, std::move(last));
   if (!runtime::ImageReference::parse(request.image)) co_return false;
-  const std::optional<runtime::Image> local = co_await usable_image(pod, request);
-  co_return !local;
+  if (co_await kept_image(pod, request)) co_return false;
+  const std::optional<runtime::Image> local = co_await usable_image(pod, request, request.image);
+  co_return !local || (asks_registry(request) && !local->pinned);
 }
 
-Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRequest request) {
-  Result<runtime::Image> local = co_await images_.resolve(request.image);
-  if (!local || always_pulls(request, *local)) co_return std::nullopt;
+Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRequest request,
+                                                              std::string ref) {
+  Result<runtime::Image> local = co_await images_.resolve(std::move(ref));
+  if (!local) co_return std::nullopt;
   const runtime::ImageAccess access = access_to(request, *local);
   if (access.is_restricted() && !verified_[pod->uid()].contains(local->id)) {
     // The pull that follows reports a malformed Secret.
@@ -94,32 +94,70 @@ Task<std::optional<runtime::Image>> ImagePuller::usable_image(PodPtr pod, PullRe
   co_return std::move(*local);
 }
 
-Task<PullOutcome> ImagePuller::ensure(PodPtr pod, corev1::Container container) {
-  return ensure_image(pod, request_for(*pod, container));
+Task<std::optional<runtime::Image>> ImagePuller::kept_image(PodPtr pod, PullRequest request) {
+  if (request.last.empty() || (asks_registry(request) && !options_.always_keep_last_image))
+    co_return std::nullopt;
+  co_return co_await usable_image(pod, request, request.last);
+}
+
+Task<std::optional<runtime::Image>> ImagePuller::present_image(PodPtr pod, PullRequest request) {
+  const HostUpdate update = co_await load_from_host(pod, request);
+  std::optional<runtime::Image> image = co_await usable_image(pod, request, request.image);
+  const bool is_outdated = image && image->origin == runtime::TagOrigin::host &&
+                           (update.outcome == HostUpdate::Outcome::failed ||
+                            update.outcome == HostUpdate::Outcome::unusable);
+  if (is_outdated) image.reset();
+  co_return image;
+}
+
+Task<std::optional<runtime::Image>> ImagePuller::stand_in(PodPtr pod, PullRequest request,
+                                                          Error cause) {
+  using enum runtime::TagOrigin;
+  if (!asks_registry(request)) co_return std::nullopt;
+  std::optional<runtime::Image> image = co_await present_image(pod, request);
+  if (!image || (image->origin != loaded && image->origin != host)) co_return std::nullopt;
+  // Registries also deny access to names that they do not know.
+  const bool lacks_name = cause.reason == runtime::kUnresolvedName &&
+                          (cause.code == Code::not_found || cause.code == Code::unauthorized);
+  events_.event(
+      *pod, lacks_name ? "Normal" : "Warning", "UsingLocalImage",
+      fmt::format("Using the {} image \"{}\", because its registry did not supply one: {}",
+                  image->origin == loaded ? "loaded" : "host's", request.image, cause.message),
+      request.field_path);
+  co_return image;
+}
+
+Task<PullOutcome> ImagePuller::ensure(PodPtr pod, corev1::Container container, std::string last) {
+  return ensure_image(pod, request_for(*pod, container, std::move(last)));
 }
 
 Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, corev1::Container container,
-                                             std::string volume) {
+                                             std::string volume, std::string last) {
   const auto source = find_named(pod->spec().volumes(), volume).image();
-  return ensure_image(pod,
-                      {source.reference(), source.pull_policy(), container_field(*pod, container)});
+  return ensure_image(pod, {source.reference(), source.pull_policy(),
+                            container_field(*pod, container), std::move(last)});
 }
 
-Task<void> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
+Task<HostUpdate> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
+  using enum HostUpdate::Outcome;
   const auto name = runtime::ImageReference::parse(request.image);
-  if (!name || (request.policy == corev1::PullPolicy::kAlways && !name->registry.empty()))
-    co_return;  // see always_pulls()
-  const Result<std::string> engine = co_await host_images_.update(*name);
-  if (!engine) {
-    events_.event(*pod, "Warning", "FailedToLoadImage",
-                  fmt::format("Failed to load image \"{}\" from the host: {}", request.image,
-                              engine.error().message),
-                  request.field_path);
-  } else if (!engine->empty()) {
+  if (!name) co_return HostUpdate();
+  HostUpdate update = co_await host_images_.update(*name);
+  if (update.outcome == loaded) {
     events_.event(*pod, "Normal", "Loaded",
-                  fmt::format("Loaded image \"{}\" from the host's {}", request.image, *engine),
+                  fmt::format("Loaded image \"{}\" from the host's {}", request.image, update.text),
                   request.field_path);
+  } else if (update.outcome == unusable) {
+    events_.event(*pod, "Normal", "NotLoaded",
+                  fmt::format("Not using the host's image \"{}\": {}", request.image, update.text),
+                  request.field_path);
+  } else if (update.outcome != unchanged) {
+    events_.event(
+        *pod, "Warning", "FailedToLoadImage",
+        fmt::format("Failed to load image \"{}\" from the host: {}", request.image, update.text),
+        request.field_path);
   }
+  co_return update;
 }
 
 Task<void> ImagePuller::add_image_id(std::set<std::string>* ids, std::string id) {
@@ -151,12 +189,12 @@ Task<runtime::Image> ImagePuller::repair_owners(PodPtr pod, PullRequest request,
   co_return image;
 }
 
-Task<PullOutcome> ImagePuller::repair_damage(PodPtr pod, PullRequest request) {
+Task<PullOutcome> ImagePuller::repair_damage(PodPtr pod, PullRequest request, std::string id) {
   const std::pair key(pod->uid(), request.image);
   if (failures_[key].until <= env_.clock->now()) {
     Result<runtime::Keyring> keys = co_await keyring(pod, request.image);
     const Result<void> repaired =
-        co_await images_.store()->repair(request.image, keys ? *keys : runtime::Keyring());
+        co_await images_.store()->repair(id, keys ? *keys : runtime::Keyring());
     if (repaired) {
       failures_.erase(key);
       co_return PullOutcome();
@@ -203,31 +241,55 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
     co_return out;
   }
   if (options_.wait_for_images) co_await options_.wait_for_images();
-  co_await load_from_host(pod, request);
-  // A pull also replaces the layers that this finds damaged.
-  const bool intact = !images_.store() || co_await images_.store()->is_intact(request.image);
-  std::optional<runtime::Image> local = co_await usable_image(pod, request);
-  if (local && !intact) {
-    out = co_await repair_damage(pod, request);
+  if (std::optional<runtime::Image> kept = co_await kept_image(pod, request)) {
+    co_return co_await use_present(pod, request, std::move(*kept));
+  }
+  const bool is_lost = !request.last.empty() && !co_await images_.resolve(request.last);
+  out = co_await follow_policy(pod, request);
+  // A built-in image changes with the program.
+  if (is_lost && out.image && !out.image->pinned && out.image->id != request.last &&
+      !contains(out.image->digests, request.last)) {
+    events_.event(*pod, "Warning", "ImageChanged",
+                  fmt::format("The node no longer has {}, which the pod had as \"{}\"; using {}",
+                              request.last, request.image, out.image->id),
+                  request.field_path);
+  }
+  co_return out;
+}
+
+Task<PullOutcome> ImagePuller::use_present(PodPtr pod, PullRequest request, runtime::Image image) {
+  PullOutcome out;
+  if (images_.store() != nullptr && !co_await images_.store()->is_intact(image.id)) {
+    out = co_await repair_damage(pod, request, image.id);
     if (!out.problem.message.empty()) co_return out;
   }
-  if (local && local->wrong_owners && request.policy != corev1::PullPolicy::kNever) {
-    local = co_await repair_owners(pod, request, std::move(*local));
+  if (image.wrong_owners && request.policy != corev1::PullPolicy::kNever) {
+    image = co_await repair_owners(pod, request, std::move(image));
   }
-  if (local) {
-    // Only for the Event about missing Secrets, which would fail the pod on another node.
-    if (!pod->spec().image_pull_secrets().empty()) {
-      (void)co_await with_timeout(*env_.clock, 1s, "pull secrets", pull_secrets(pod));
-    }
-    events_.event(*pod, "Normal", "Pulled",
-                  fmt::format("Container image \"{}\" already present on machine{}", request.image,
-                              api::feature_enabled("KubeletEnsureSecretPulledImages")
-                                  ? " and can be accessed by the pod"
-                                  : ""),
-                  request.field_path);
-    out.image = std::move(*local);
-    co_return out;
+  // Only for the Event about missing Secrets, which would fail the pod on another node.
+  if (!pod->spec().image_pull_secrets().empty()) {
+    (void)co_await with_timeout(*env_.clock, 1s, "pull secrets", pull_secrets(pod));
   }
+  events_.event(*pod, "Normal", "Pulled",
+                fmt::format("Container image \"{}\" already present on machine{}", request.image,
+                            api::feature_enabled("KubeletEnsureSecretPulledImages")
+                                ? " and can be accessed by the pod"
+                                : ""),
+                request.field_path);
+  out.image = std::move(image);
+  co_return out;
+}
+
+Task<PullOutcome> ImagePuller::follow_policy(PodPtr pod, PullRequest request) {
+  PullOutcome out;
+  std::optional<runtime::Image> local;
+  if (asks_registry(request)) {
+    local = co_await usable_image(pod, request, request.image);
+    if (local && !local->pinned) local.reset();
+  } else {
+    local = co_await present_image(pod, request);
+  }
+  if (local) co_return co_await use_present(pod, request, std::move(*local));
   if (request.policy == corev1::PullPolicy::kNever) {
     out.problem = {
         "ErrImageNeverPull",
@@ -238,15 +300,21 @@ Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   }
   const auto it = failures_.find({pod->uid(), request.image});
   if (it != failures_.end() && it->second.until > env_.clock->now()) {
+    const PullFailure failure = it->second;
+    // It may have been loaded or built meanwhile.
+    if (failure.unresolved) local = co_await stand_in(pod, request, *failure.unresolved);
+    if (local) co_return co_await use_present(pod, request, std::move(*local));
     out.problem = {
         "ImagePullBackOff",
-        "Back-off pulling image \"" + request.image + "\": ErrImagePull: " + it->second.message,
-        it->second.until, it->second.unreachable};
+        "Back-off pulling image \"" + request.image + "\": ErrImagePull: " + failure.message,
+        failure.until, failure.unreachable};
     events_.event(*pod, "Normal", "BackOff", "Back-off pulling image \"" + request.image + "\"",
                   request.field_path);
     events_.event(*pod, "Warning", "Failed", "Error: ImagePullBackOff", request.field_path);
     co_return out;
   }
+  // The pull replaces the layers that this finds damaged.
+  if (images_.store() != nullptr) (void)co_await images_.store()->is_intact(request.image);
   co_return co_await pull(pod, std::move(request));
 }
 
@@ -278,6 +346,19 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
     out.image = std::move(*image);
     co_return out;
   }
+  std::optional<Error> unresolved;
+  if (const Error& error = image.error();
+      error.reason == runtime::kUnresolvedName || error.reason == runtime::kRegistryCertificate) {
+    std::optional<runtime::Image> other;
+    if (!request.last.empty()) other = co_await usable_image(pod, request, request.last);
+    if (!other) {
+      unresolved = error;
+      unresolved->message = shorten(error.message, kMaxPullErrorBytes);
+      other = co_await stand_in(pod, request, *unresolved);
+    }
+    // For a last image that was pulled, see Options::reuse_last_image.
+    if (other && other->imported) co_return co_await use_present(pod, request, std::move(*other));
+  }
   const Result<runtime::Image> local = co_await images_.resolve(request.image);
   const bool has_usable_copy = request.policy == corev1::PullPolicy::kAlways && local &&
                                !access_to(request, *local).is_restricted();
@@ -286,6 +367,7 @@ Task<PullOutcome> ImagePuller::pull(PodPtr pod, PullRequest request) {
   failure.message = shorten(image.error().message, kMaxPullErrorBytes);
   failure.message +=
       wellknown::pull_failure_note(cause_of_failed_pull(image.error(), has_usable_copy));
+  failure.unresolved = std::move(unresolved);
   failure.unreachable =
       image.error().code == Code::unavailable || image.error().code == Code::timeout;
   events_.event(*pod, "Warning", "Failed",

@@ -10,6 +10,8 @@
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
+#include "skiff/lib/base/files.hpp"
+#include "skiff/node/kubelet/pod_images.hpp"
 #include "spec/container_config.hpp"
 
 namespace skiff::kubelet {
@@ -19,6 +21,7 @@ constexpr const char* kCheckpointFile = "/container-statuses.json";
 // Its members beside those of a pod's status.
 constexpr const char* kRestartsKey = "restarts";  // "unhealthy" or "replaced", by instance ID
 constexpr const char* kAllocationKey = "allocation";
+constexpr const char* kVolumeImagesKey = "volumeImages";
 
 // Orders the statuses of one container by age.
 auto progress_of(corev1::ContainerStatus status) {
@@ -64,6 +67,21 @@ std::string reported_message(corev1::Pod pod, const runtime::ContainerStatus& in
 }
 
 }  // namespace
+
+std::set<std::string> images_of_pods(const std::string& root_dir) {
+  std::set<std::string> out;
+  for (const std::string& uid : files::list_or_empty(root_dir + "/pods")) {
+    const Result<Value> checkpoint =
+        api::read_json_file(fmt::format("{}/pods/{}{}", root_dir, uid, kCheckpointFile));
+    if (!checkpoint) continue;  // no container has started, or the pod has ended
+    for (const auto list : container_status_lists(corev1::PodStatus(*checkpoint))) {
+      for (const auto container : list) out.insert(container.image_id());
+    }
+    for (const auto& volume : (*checkpoint)[kVolumeImagesKey].members())
+      out.insert(volume.value.as_string());
+  }
+  return out;
+}
 
 std::optional<runtime::ContainerStatus> ContainerRecords::status_of(const std::string& id) const {
   if (const auto it = restored_.find(id); it != restored_.end()) return it->second;
@@ -154,6 +172,14 @@ bool ContainerRecords::is_marked(const std::string& name) const {
   return instances_.contains(name) && instances_.at(name).back().restart != Restart::by_policy;
 }
 
+std::string ContainerRecords::volume_image(const std::string& volume) const {
+  return volume_images_[volume].as_string();
+}
+
+void ContainerRecords::set_volume_image(const std::string& volume, const std::string& id) {
+  volume_images_.set(volume, id);
+}
+
 Task<void> ContainerRecords::prune(std::string name) {
   std::vector<Instance>& list = instances_.at(name);
   while (list.size() > 2) {
@@ -232,6 +258,8 @@ Task<Value> ContainerRecords::restore() {
     }
   }
   if (!checkpoint) co_return Value();
+  if (const Value& images = (*checkpoint)[kVolumeImagesKey]; images.is_object())
+    volume_images_ = images;
   for (const auto& [name, list] : instances_) {
     const auto& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
     if (!restart.empty())
@@ -266,6 +294,7 @@ Task<void> ContainerRecords::save() {
       .set_container_statuses(current->container_statuses())
       .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
   lists.edit().json().set(kRestartsKey, std::move(restarts));
+  if (!volume_images_.is_null()) lists.edit().json().set(kVolumeImagesKey, volume_images_);
   lists.edit().json().set(kAllocationKey, std::move(allocation.json));
   const Result<void> written = co_await ctx_.env.blocking->run(
       [directory = pod_directory(), json = files::with_checksum(api::to_json(lists.json())),

@@ -65,6 +65,9 @@ class ContainerRecords {
   // stopping it: the next kubelet would take an exit code of 0 for completion.
   void mark(const std::string& name, Restart restart);
   bool is_marked(const std::string& name) const;
+  // The ID of the image that an image volume was last mounted from; "" if it never was.
+  std::string volume_image(const std::string& volume) const;
+  void set_volume_image(const std::string& volume, const std::string& id);
   // Removes all but the two newest instances, with their files.
   Task<void> prune(std::string name);
   // Reads the termination message of each instance that has exited since the last call.
@@ -97,6 +100,7 @@ class ContainerRecords {
   std::map<std::string, std::vector<Instance>> instances_;    // by name; oldest first, not empty
   std::map<std::string, runtime::ContainerStatus> restored_;  // by ID; unknown to the runtime
   std::map<std::string, std::string> termination_messages_;   // by ID
+  Value volume_images_;                                       // IDs by volume name, or null
   std::string saved_states_;                                  // identifies what save() wrote last
 };
 

@@ -84,9 +84,11 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
       next != next_creation_.end() && next->second > ctx_.env.clock->now()) {
     co_return next->second;
   }
-  if (co_await ctx_.puller.would_pull(pod_.ptr(), pod_.container(name))) pod_.publish_status();
-  auto pulled =
-      co_await race_for(ctx_.puller.ensure(pod_.ptr(), pod_.container(name)), pod_.wait_ending());
+  const std::string last = last_image_id(name);
+  if (co_await ctx_.puller.would_pull(pod_.ptr(), pod_.container(name), last))
+    pod_.publish_status();
+  auto pulled = co_await race_for(ctx_.puller.ensure(pod_.ptr(), pod_.container(name), last),
+                                  pod_.wait_ending());
   if (!pulled) co_return TimePoint();
   if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
     pulled->image = co_await last_image(name);
@@ -153,15 +155,20 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
   return loop.until;
 }
 
-// The image that this container ran last. Using it without the registry gives the pod nothing that
-// it was not allowed to pull.
-Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string name) {
+std::string ContainerStarter::last_image_id(const std::string& name) const {
   const auto last = containers_.newest(name);
   const std::string& registry = ctx_.options.default_registry;
   if (!last || qualified_image(last->config.image, registry) !=
                    qualified_image(pod_.container(name).image(), registry))
-    co_return std::nullopt;
-  const std::string id = last->config.image_id;
+    return "";
+  return last->config.image_id;
+}
+
+// The image that this container ran last. Using it without the registry gives the pod nothing that
+// it was not allowed to pull.
+Task<std::optional<runtime::Image>> ContainerStarter::last_image(std::string name) {
+  const std::string id = last_image_id(name);
+  if (id.empty()) co_return std::nullopt;
   Result<runtime::Image> image = co_await ctx_.puller.find_local(id);
   if (!image) co_return std::nullopt;
   log::warn("kubelet", "the registry is unreachable; using the image that the container ran last",
@@ -182,8 +189,9 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
                           TimePoint::max()};
     }
-    const auto outcome =
-        co_await race_for(ctx_.puller.ensure_volume(pod, container, volume), pod_.wait_ending());
+    const std::string last = containers_.volume_image(volume);
+    const auto outcome = co_await race_for(ctx_.puller.ensure_volume(pod, container, volume, last),
+                                           pod_.wait_ending());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
@@ -193,7 +201,7 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
       co_return PullError{kCreateError, mounted.error().message,
                           ctx_.env.clock->now() + kStartRetryDelay};
     }
-    image_volumes_[volume] = image.id;
+    containers_.set_volume_image(volume, image.id);
   }
   co_return std::nullopt;
 }
@@ -293,8 +301,8 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(
   config.log_max_bytes = static_cast<std::uint64_t>(ctx_.options.log_max_bytes);
   config.log_max_files = static_cast<std::uint32_t>(ctx_.options.log_max_files);
   for (const auto mount : container.volume_mounts()) {
-    const auto volume = image_volumes_.find(mount.name());
-    if (volume != image_volumes_.end()) config.volume_images.push_back(volume->second);
+    std::string image = containers_.volume_image(mount.name());
+    if (!image.empty()) config.volume_images.push_back(std::move(image));
   }
   const corev1::EphemeralContainer ephemeral(container.json());  // no other has a target
   if (const auto target = containers_.newest(ephemeral.target_container_name())) {

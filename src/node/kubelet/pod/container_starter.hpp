@@ -43,6 +43,8 @@ class ContainerStarter {
   // Counts a new exit of the container and reports its back-off. Returns when the container may run
   // again; empty if now.
   std::optional<TimePoint> update_back_off(corev1::Container container);
+  // The ID or a digest of the image that the container ran last; "" if its spec names another now.
+  std::string last_image_id(const std::string& name) const;
   Task<std::optional<runtime::Image>> last_image(std::string name);
   Task<std::optional<PullError>> mount_image_volumes(std::string name);
   // The environment, and the configuration without mounts and devices.
@@ -81,8 +83,7 @@ class ContainerStarter {
   ContainerStopper& stopper_;
   PodResize& resize_;
   std::map<std::string, Waiting> waiting_;
-  std::map<std::string, CrashLoop> crash_loops_;      // by container name
-  std::map<std::string, std::string> image_volumes_;  // image IDs by volume name
+  std::map<std::string, CrashLoop> crash_loops_;  // by container name
   // By container name. A runtime's error can differ each time, and each new status causes a sync.
   std::map<std::string, TimePoint> next_creation_;
 };

@@ -218,17 +218,28 @@ Result<std::set<std::string>> layers_of_store(const std::string& store) {
   return out;
 }
 
-Result<StoredImage> read_stored_image(const std::string& store, const std::string& id) {
+Result<StoredImage> read_stored_image(const std::string& store, const std::string& ref) {
+  const std::string registry = "docker.io";
   SKIFF_TRY(const ImageIndex index, read_index_file(store + "/index.json"));
-  const auto record = index.images.find(id);
-  if (record == index.images.end()) return Error{Code::not_found, store + " has no image " + id};
-  const ImageDisk disk(store, true);
-  const std::string hex = sha256_digest_hex(id);
-  SKIFF_TRY(std::string config, disk.read_blob(hex));
-  const auto [seconds, nanoseconds] = cache_entry(hex, disk.blob_path(hex)).last_use;
-  const WallTime added(std::chrono::duration_cast<WallTime::duration>(
-      std::chrono::seconds(seconds) + std::chrono::nanoseconds(nanoseconds)));
-  return StoredImage{std::move(config), added, record->second.lost_owners};
+  const ImageRecord* record = index.find(ref, registry);
+  if (record == nullptr) return Error{Code::not_found, store + " has no image " + ref};
+  const auto config = ImageDisk(store, true).read_blob(sha256_digest_hex(record->id));
+  return StoredImage{record->id, config ? *config : "", record->origin_of(ref, registry),
+                     record->lost_owners};
+}
+
+Result<void> keep_stored_tags(const std::string& store) {
+  Result<ImageIndex> index = read_index_file(store + "/index.json");
+  if (!index) index = read_index_file(store + "/index.json.copy");
+  if (!index) return {};  // it has no tags, or has lost them, which its node reports
+  index->records_origins = true;
+  for (auto& [id, record] : index->images) {
+    for (auto& [tag, origin] : record.origins) {
+      if (origin == TagOrigin::pulled) origin = TagOrigin::chosen;
+      if (origin == TagOrigin::host) origin = TagOrigin::loaded;
+    }
+  }
+  return ImageDisk(store, true).write_index(index->encode());
 }
 
 }  // namespace skiff::runtime

@@ -247,7 +247,6 @@ Result<std::string> ImageDisk::read_blob(const std::string& hex) const {
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
   if (const auto old = files::read_uncached(blob_path(hex), kMaxStoreFileBytes);
       old && *old == content) {
-    ::utimensat(AT_FDCWD, blob_path(hex).c_str(), nullptr, 0);  // see StoredImage::added
     return {};
   }
   return files::write_private(blob_path(hex), content);

@@ -114,7 +114,8 @@ void restore_from_archive(const std::string& path, const ImageDisk& disk,
   for (const NewLayer& layer : *layers) wanted.erase(layer.diff_id);
 }
 
-Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::string name) {
+Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::string name,
+                                                              TagOrigin origin) {
   const auto self = shared_from_this();
   if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
   const std::string arch = options.architecture;
@@ -145,6 +146,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     entry_names.insert(entry_names.end(), image.layers.begin(), image.layers.end());
     pending_images.push_back(
         {image.config, image.manifest, image.parsed, tags, {}, digest_names(image, tags)});
+    pending_images.back().origin = origin;
   }
   SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
   const auto lease = co_await lease_layers(all_layers);
@@ -172,10 +174,11 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   co_return images;
 }
 
-Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, std::string name) {
+Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, std::string name,
+                                                            TagOrigin origin) {
   const auto state = state_;
   if (path == "-") {
-    co_return co_await state->import_fd(STDIN_FILENO, std::move(name));
+    co_return co_await state->import_fd(STDIN_FILENO, std::move(name), origin);
   }
   auto open = [path]() -> Result<std::shared_ptr<UniqueFd>> {
     const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
@@ -189,8 +192,9 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file,
                co_await state->imports.run(fmt::format("{}{}", prefix, ++state->import_count),
                                            kOpenTimeout, std::move(open)));
-  auto images = co_await state->import_fd(file->get(), std::move(name));
-  if (!images) co_return annotate(images.error(), path);
+  auto images = co_await state->import_fd(file->get(), std::move(name), origin);
+  // The user has not named the host's temporary archive.
+  if (!images && origin != TagOrigin::host) co_return annotate(images.error(), path);
   co_return std::move(images);
 }
 

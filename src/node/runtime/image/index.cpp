@@ -23,6 +23,33 @@ std::string familiar_name(const ImageReference& ref) {
              : "";
 }
 
+// Whether both are the same tag in the same repository, as "web:1" and "docker.io/library/web:1".
+bool is_same_tag(const ImageReference& name, const std::string& text,
+                 const std::string& default_registry) {
+  if (!text.ends_with(name.tag)) return false;  // saves parsing most
+  const auto other = ImageReference::parse(text);
+  const std::string registry = default_registry.empty() ? "docker.io" : default_registry;
+  return other && same_name(name, *other, default_registry) &&
+         normalize_reference(name, registry).to_string() ==
+             normalize_reference(*other, registry).to_string();
+}
+
+bool moves(TagOrigin origin, TagOrigin held) {
+  if (origin == TagOrigin::pulled) return held != TagOrigin::loaded;
+  return origin != TagOrigin::host || held <= TagOrigin::host;
+}
+
+// For an index that lacks `records_origins`.
+void add_missing_origins(ImageRecord& record) {
+  for (const std::string& tag : record.tags) {
+    const bool pulled = is_pulled_tag(tag, record.digests);
+    const bool added =
+        record.origins.try_emplace(tag, pulled ? TagOrigin::pulled : TagOrigin::loaded).second;
+    record.imported = record.imported || (added && !pulled);
+  }
+  record.imported = record.imported || !record.imported_digests.empty();
+}
+
 struct IndexFile : ImageIndex {
   std::int64_t version = 1;
   std::vector<ImageRecord> list;
@@ -31,8 +58,9 @@ struct IndexFile : ImageIndex {
     f.required("version", version);
     f.required("layers", layers);
     f.omit_empty("builtinNames", builtin_names);
-    if (f.reading()) records_owners = false;
+    if (f.reading()) records_owners = records_origins = false;
     f("recordsOwners", records_owners);
+    f("recordsOrigins", records_origins);
     f.required("images", list);
   }
 };
@@ -64,9 +92,16 @@ void json_fields(api::JsonFields& f, PullProgress& pull) {
   f("total", pull.total);
 }
 
+static void json_fields(api::JsonFields& f, TagOrigin& origin) {
+  static constexpr std::string_view kNames[] = {"pulled", "host", "chosen", "loaded"};
+  f.visit(api::Named{origin, kNames});
+}
+
 static void json_fields(api::JsonFields& f, ImageRecord& r) {
   f("id", r.id);
   f("tags", r.tags);
+  f.omit_empty("origins", r.origins);
+  f.omit_empty("imported", r.imported);
   f("digests", r.digests);
   f.omit_empty("importedDigests", r.imported_digests);
   f.omit_empty("replaced", r.replaced);
@@ -105,6 +140,17 @@ std::string ImageRecord::tag_for(std::string_view text, const std::string& defau
   return short_name_match;
 }
 
+TagOrigin ImageRecord::origin_of(std::string_view text, const std::string& default_registry) const {
+  const auto found = origins.find(tag_for(text, default_registry));
+  if (found != origins.end()) return found->second;
+  return imported ? TagOrigin::loaded : TagOrigin::pulled;
+}
+
+void ImageRecord::remove_tag(const std::string& tag) {
+  tags.erase(tag);
+  origins.erase(tag);
+}
+
 Result<ImageIndex> ImageIndex::parse(std::string_view json) {
   SKIFF_TRY(const auto doc, api::parse_json(json, {256U << 20U, 32}));
   if (doc["version"].as_int() > 1) {
@@ -113,13 +159,18 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
   auto file = api::decode_record<IndexFile>(doc);
   if (!file) return annotate(file.error(), "the image index is incomplete");
   if (file->version != 1) return invalid("the image index has an invalid version");
-  for (ImageRecord& r : file->list) file->images[r.id] = std::move(r);
+  for (ImageRecord& r : file->list) {
+    add_missing_origins(r);
+    file->images[r.id] = std::move(r);
+  }
   return ImageIndex(std::move(*file));
 }
 
 std::string ImageIndex::encode() const {
-  IndexFile file{
-      {.layers = layers, .builtin_names = builtin_names, .records_owners = records_owners}};
+  IndexFile file{{.layers = layers,
+                  .builtin_names = builtin_names,
+                  .records_owners = records_owners,
+                  .records_origins = records_origins}};
   for (const auto& [id, record] : images) file.list.push_back(record);
   return api::record_json(file);
 }
@@ -178,18 +229,36 @@ const ImageRecord* ImageIndex::find(std::string_view text,
   return found;
 }
 
-void ImageIndex::tag(const std::string& id, const std::string& tag) {
+void ImageIndex::tag(const std::string& id, const std::string& tag, TagOrigin origin,
+                     const std::string& default_registry) {
+  const auto name = ImageReference::parse(tag);
+  std::vector<std::pair<ImageRecord*, std::string>> holders;
+  TagOrigin result = origin;
   for (auto& [other, r] : images) {
-    if (r.tags.erase(tag) != 0) r.replaced = r.tags.empty();
+    for (const auto& [text, held] : r.origins) {
+      if (text != tag && !(name && is_same_tag(*name, text, default_registry))) continue;
+      if (other != id && !moves(origin, held)) return;
+      if (other == id || held == TagOrigin::chosen) result = std::max(result, held);
+      holders.emplace_back(&r, text);
+    }
+  }
+  for (const auto& [r, text] : holders) {
+    if (r->id == id) {
+      r->origins[text] = result;
+    } else {
+      r->remove_tag(text);
+      r->replaced = r->tags.empty();
+    }
   }
   builtin_names.erase(tag);
   const auto it = images.find(id);
   if (it == images.end()) return;
   it->second.tags.insert(tag);
+  it->second.origins[tag] = result;
   it->second.replaced = false;
 }
 
-void ImageIndex::add(ImageRecord record) {
+void ImageIndex::add(ImageRecord record, TagOrigin origin, const std::string& default_registry) {
   const std::set<std::string> tags = std::exchange(record.tags, {});
   const std::string id = record.id;
   auto [it, inserted] = images.try_emplace(id, record);
@@ -202,8 +271,11 @@ void ImageIndex::add(ImageRecord record) {
     it->second.access.extend(record.access);
     it->second.digests.merge(record.digests);
     it->second.imported_digests.merge(record.imported_digests);
+    it->second.imported = it->second.imported || record.imported;
   }
-  for (const auto& t : tags) tag(id, t);
+  for (const auto& t : tags) tag(id, t, origin, default_registry);
+  // A load may have been faster.
+  if (origin == TagOrigin::host) it->second.replaced = it->second.tags.empty();
 }
 
 std::vector<std::string> ImageIndex::drop_unused_layers(const std::set<std::string>& keep) {

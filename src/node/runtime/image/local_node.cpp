@@ -29,8 +29,10 @@ Result<std::optional<SharedImages>> SharedImages::read(const std::string& root,
   // The owner's garbage collection may remove pulled images at any time.
   std::erase_if(out.index.images, [](const auto& entry) { return is_pulled(entry.second); });
   for (auto& [id, record] : out.index.images) {
-    const auto digests = std::exchange(record.digests, {});
-    std::erase_if(record.tags, [&](const std::string& tag) { return is_pulled_tag(tag, digests); });
+    record.digests.clear();
+    for (const auto& [tag, origin] : std::map(record.origins)) {
+      if (origin == TagOrigin::pulled || origin == TagOrigin::chosen) record.remove_tag(tag);
+    }
   }
   return std::optional(std::move(out));
 }
@@ -50,6 +52,24 @@ Task<Result<Keyring>> ImageStore::State::host_logins(ImageReference ref) {
     SKIFF_CO_CHECK(out.add_docker_config_json(api::to_json(config)));
   }
   co_return out;
+}
+
+// Version 0.2 kept in the cache which images it had copied from the host by itself.
+Task<void> ImageStore::State::migrate_origins() {
+  if (std::exchange(index.records_origins, true) || !disk.cache()) co_return;
+  auto migrate = [target = disk, edited = index]() mutable {
+    for (auto& [id, record] : edited.images) {
+      if (!target.cache()->recall("an engine supplied " + id)) continue;
+      for (auto& [tag, origin] : record.origins) {
+        if (origin == TagOrigin::loaded) origin = TagOrigin::host;
+      }
+    }
+    return edited;
+  };
+  index = co_await env.blocking->run(std::move(migrate));
+  const auto written = co_await update_index([](ImageIndex&) { return Result<void>(); });
+  if (!written)
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
 }
 
 Task<void> ImageStore::State::refresh_shared() {

@@ -18,6 +18,7 @@
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -333,16 +334,6 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
 
 }  // namespace
 
-PendingImage PendingImage::pulled(const ImageReference& ref, const std::string& digest,
-                                  ImageAccess access) {
-  PendingImage out;
-  out.access = std::move(access);
-  // With a digest the tag was not resolved, so it may name another image.
-  if (ref.digest.empty() && !ref.tag.empty()) out.tags.push_back(ref.name() + ":" + ref.tag);
-  out.digests.push_back(ref.name() + "@" + digest);
-  return out;
-}
-
 Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     const RegistrySettings& settings) const {
   http::ClientOptions http;
@@ -389,6 +380,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
     co_return annotate(resolved.error(),
                        fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
   }
+  pull->resolved = true;
   // Any request can be the first that needs a credential.
   const auto reader = [&] {
     return LayerOrigin{ref.name(), repository->access(), repository->source()};
@@ -555,6 +547,9 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
     const auto took = std::chrono::duration<double>(env.clock->now() - start_time).count();
     log::info("runtime", "pulled image",
               {{"image", pull->progress.ref}, {"id", result->id}, {"seconds", took}});
+  } else if (Error error = result.error(); !pull->resolved && error.code != Code::invalid) {
+    if (error.reason != kRegistryCertificate) error.reason = kUnresolvedName;
+    result = std::move(error);
   }
   pull->result = std::move(result);
 }

@@ -32,6 +32,7 @@ struct PendingImage {
   std::set<std::string> imported_digests;
   ImageAccess access = {};
   std::string pulled_for = {};  // as in ImageRecord
+  TagOrigin origin = TagOrigin::pulled;
 
   // With the names that a pull of `ref` gives it. `digest` is what `ref` has resolved to.
   static PendingImage pulled(const ImageReference& ref, const std::string& digest,
@@ -84,7 +85,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::set<std::string> awaited;  // the digests of the others, in hexadecimal
     LayerCheck check = LayerCheck::metadata;
     std::string ns;
-    bool offline = false;  // see ImageStore::pull_offline()
+    bool offline = false;   // see ImageStore::pull_offline()
+    bool resolved = false;  // a registry or a mirror has told which image has the name
   };
   // Protects an incoming image's layers from removal.
   class Lease {
@@ -114,6 +116,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<void> remove_unused_layers();
   Image to_image(const ImageRecord& record, bool is_shared = false) const;
   Task<void> refresh_shared();
+  // Completes an index that lacks `records_origins`.
+  Task<void> migrate_origins();
   // On a node of a local cluster, the user's logins for the registry of `ref`.
   Task<Result<Keyring>> host_logins(ImageReference ref);
   Task<Result<Image>> builtin_image(std::string tag);
@@ -163,7 +167,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Repository::Manifest>> cached_manifest(std::shared_ptr<Repository> repository,
                                                      std::string digest);
 
-  Task<Result<std::vector<Image>>> import_fd(int fd, std::string name);
+  Task<Result<std::vector<Image>>> import_fd(int fd, std::string name, TagOrigin origin);
   Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
   // Hold the result while it is in use.
   Result<std::shared_ptr<http::Client>> client_for(const std::string& registry,

@@ -21,6 +21,16 @@ Error in_use_error(const std::string& ref) {
 
 }  // namespace
 
+PendingImage PendingImage::pulled(const ImageReference& ref, const std::string& digest,
+                                  ImageAccess access) {
+  PendingImage out;
+  out.access = std::move(access);
+  // With a digest the tag was not resolved, so it may name another image.
+  if (ref.digest.empty() && !ref.tag.empty()) out.tags.push_back(ref.name() + ":" + ref.tag);
+  out.digests.push_back(ref.name() + "@" + digest);
+  return out;
+}
+
 ImageStore::State::State(Env e, ImageOptions o)
     : env(e),
       options(std::move(o)),
@@ -92,6 +102,7 @@ Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) con
   image.config = record.config;
   image.access = record.access;
   image.replaced = record.replaced;
+  image.imported = record.imported;
   image.wrong_owners = record.lost_owners && sets_owners && !record.digests.empty();
   for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(owner_disk.layer_path(id));
@@ -125,6 +136,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   record.access = std::move(pending.access);
   record.config = pending.parsed.config;
   record.pulled_for = std::move(pending.pulled_for);
+  record.imported = pending.origin != TagOrigin::pulled;
   if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
   const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
   const auto lease = co_await lease_layers(generated);
@@ -146,7 +158,8 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
   record_replaced(hex);
   const std::string id = record.id;
-  Edit edit = [self, record = std::move(record)](ImageIndex& i) -> Result<void> {
+  Edit edit = [self, record = std::move(record),
+               origin = pending.origin](ImageIndex& i) -> Result<void> {
     SKIFF_CHECK(i.check_room(record));
     for (const auto& l : record.layers) {
       if (i.layers.contains(l)) continue;
@@ -157,7 +170,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
       }
       i.layers[l] = it->second;
     }
-    i.add(record);
+    i.add(record, origin, self->options.default_registry);
     return {};
   };
   SKIFF_CO_CHECK(co_await update_index(std::move(edit)));
@@ -312,6 +325,7 @@ Task<Result<void>> ImageStore::open() {
   }
   state->index = std::move(found.index);
   state->opened = true;
+  co_await state->migrate_origins();
   if (!found.orphans.empty()) {
     state->group.spawn("image sweep", state->remove_trees(std::move(found.orphans)));
   }
@@ -339,10 +353,13 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
   co_await state->refresh_shared();
   // A removal that has found the image unused may still be writing the index.
   const Mutex::Lock lock = co_await state->index_mutex.lock();
-  const auto* shared = state->shared.index.find(ref, state->options.default_registry);
-  if (shared != nullptr) co_return state->to_image(*shared, true);
-  const auto* record = state->index.find(ref, state->options.default_registry);
-  if (record != nullptr) co_return state->to_image(*record);
+  const std::string& registry = state->options.default_registry;
+  const auto* shared = state->shared.index.find(ref, registry);
+  if (const auto* record = shared != nullptr ? shared : state->index.find(ref, registry)) {
+    Image image = state->to_image(*record, shared != nullptr);
+    image.origin = record->origin_of(ref, registry);
+    co_return image;
+  }
   SKIFF_CO_CHECK(ImageReference::parse(ref));
   co_return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
 }
@@ -367,6 +384,22 @@ Task<Result<std::vector<Image>>> ImageStore::list() {
   co_return images;
 }
 
+Task<Result<Image>> ImageStore::pull_chosen(std::string ref) {
+  const auto state = state_;
+  SKIFF_CO_TRY(const Image image, co_await pull(ref, {}, LayerCheck::content));
+  SKIFF_CO_TRY(const auto name, ImageReference::parse(ref));
+  if (image.pinned || !name.digest.empty()) co_return image;
+  const std::string registry = state->options.default_registry;
+  State::Edit edit = [id = image.id, tag = normalize_reference(name, registry).to_string(),
+                      registry](ImageIndex& i) -> Result<void> {
+    if (!i.images.contains(id)) return Error{Code::conflict, "the image was removed meanwhile"};
+    i.tag(id, tag, TagOrigin::chosen, registry);
+    return {};
+  };
+  SKIFF_CO_CHECK(co_await state->update_index(std::move(edit)));
+  co_return state->to_image(state->index.images.at(image.id));
+}
+
 Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
   const auto state = state_;
   SKIFF_CO_TRY(const auto name, ImageReference::parse(new_name));
@@ -375,8 +408,8 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
   }
   const std::string tag = name.to_string(), registry = state->options.default_registry;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
-    State::Edit add_name = [tag, target = *builtin](ImageIndex& i) -> Result<void> {
-      i.tag("", tag);  // remove the tag from its current image
+    State::Edit add_name = [tag, registry, target = *builtin](ImageIndex& i) -> Result<void> {
+      i.tag("", tag, TagOrigin::loaded, registry);  // remove the tag from its current image
       i.builtin_names[tag] = target;
       return {};
     };
@@ -390,7 +423,8 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
     const std::string id = record->id;
     // An image that was recovered without its index entry waits for an administrator to name it.
     if (record->access.identities().empty()) i.images.at(id).access = ImageAccess();
-    i.tag(id, tag);
+    i.images.at(id).imported = true;
+    i.tag(id, tag, TagOrigin::loaded, registry);
     return {};
   };
   co_return co_await state->update_index(std::move(edit));
@@ -426,7 +460,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
     const std::string id = found->id;
     if (const std::string tag = found->tag_for(ref, registry);
         !tag.empty() && found->tags.size() > 1) {
-      i.images.at(id).tags.erase(tag);
+      i.images.at(id).remove_tag(tag);
       return {};
     }
     if (state->in_use && state->in_use(id)) return in_use_error(ref);

@@ -146,6 +146,39 @@ TEST_CASE("the index survives being written and read") {
   CHECK_FALSE(ImageIndex::parse("{").has_value());
 }
 
+TEST_CASE("a tag's origin decides what moves it, under either spelling") {
+  using enum TagOrigin;
+  struct Case {
+    TagOrigin first, second;
+    char holder;
+    TagOrigin result;
+  };
+  for (const Case& c : {Case{loaded, pulled, 'a', loaded}, Case{loaded, host, 'a', loaded},
+                        Case{loaded, chosen, 'b', chosen}, Case{loaded, loaded, 'b', loaded},
+                        Case{chosen, host, 'a', chosen}, Case{chosen, pulled, 'b', chosen},
+                        Case{host, host, 'b', host}, Case{host, pulled, 'b', pulled},
+                        Case{pulled, host, 'b', host}, Case{pulled, loaded, 'b', loaded}}) {
+    CAPTURE(c.first, c.second);
+    ImageIndex index;
+    index.add({.id = "sha256:a", .tags = {"web:1"}}, c.first, "docker.io");
+    index = ImageIndex::parse(index.encode()).value();
+    index.add({.id = "sha256:b", .tags = {"docker.io/library/web:1"}}, c.second, "docker.io");
+    for (const char* name : {"web:1", "docker.io/library/web:1"}) {
+      CHECK(index.find(name, "docker.io")->id.back() == c.holder);
+      CHECK(index.find(name, "docker.io")->origin_of(name, "docker.io") == c.result);
+    }
+  }
+}
+
+TEST_CASE("the tags in an index without origins are pulled or loaded") {
+  const auto index = ImageIndex::parse(R"({"version": 1, "layers": {}, "images": [{"id": "sha256:a",
+      "tags": ["r.test/web:1", "mine:1"], "digests": ["r.test/web@sha256:1"]}]})");
+  REQUIRE(index.has_value());
+  CHECK_FALSE(index->records_origins);
+  CHECK(index->images.at("sha256:a").origin_of("r.test/web:1", "") == TagOrigin::pulled);
+  CHECK(index->images.at("sha256:a").origin_of("mine:1", "") == TagOrigin::loaded);
+}
+
 TEST_CASE("a tag names one image, and layers are removed with their last image") {
   ImageIndex index;
   ImageRecord a, b;
