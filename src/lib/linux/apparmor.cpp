@@ -1,7 +1,12 @@
 // AppArmor profiles for containers.
+#include "apparmor.hpp"
+
+#include <atomic>
 #include <sstream>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/security.hpp"
@@ -13,15 +18,26 @@ constexpr std::string_view kDefaultProfile = "skiff-default";
 
 // Denies mounts and access to kernel files, in addition to the restrictions of namespaces,
 // capabilities and masked paths (apparmor.d(5)).
+//
+// A kernel with apparmor_restrict_unprivileged_unconfined stacks the profile on skiff's label, in
+// alphabetical order: "skiff-default//&unconfined". That label can be any profile in unconfined
+// mode, such as that of the terminal. So only the sender's policy limits who acts on a container.
 constexpr std::string_view kDefaultProfileText = R"(
 profile skiff-default flags=(attach_disconnected,mediate_deleted) {
   file,
   network,
   capability,
   umount,
-  signal (receive) peer=unconfined,
-  signal (send, receive) peer=skiff-default,
-  ptrace (trace, read, tracedby, readby) peer=skiff-default,
+  signal (receive),
+  signal (send) peer=skiff-default,
+  signal (send) peer=skiff-default//&**,
+  signal (send) peer=**//&skiff-default,
+  signal (send) peer=**//&skiff-default//&**,
+  ptrace (tracedby, readby),
+  ptrace (trace, read) peer=skiff-default,
+  ptrace (trace, read) peer=skiff-default//&**,
+  ptrace (trace, read) peer=**//&skiff-default,
+  ptrace (trace, read) peer=**//&skiff-default//&**,
   deny mount,
   deny /**/sysrq-trigger rwklx,
   deny /**/kcore rwklx,
@@ -42,9 +58,7 @@ bool is_loaded(std::string_view profile) {
   return false;
 }
 
-Result<void> load_default() {
-  if (is_loaded(kDefaultProfile)) return {};
-  record_host_change({HostChange::Kind::apparmor_profile, std::string(kDefaultProfile)});
+Result<void> replace_default() {
   const auto result =
       run_program({.argv = {"apparmor_parser", "-Kr"}, .input = std::string(kDefaultProfileText)});
   if (!result && result.error().code == Code::not_found) {
@@ -56,7 +70,34 @@ Result<void> load_default() {
   return Error{Code::unavailable, "failed to load AppArmor's default profile: " + result->errors};
 }
 
+Result<void> load_default() {
+  static std::atomic<bool> is_current;
+  if (!is_loaded(kDefaultProfile)) {
+    record_host_change({HostChange::Kind::apparmor_profile, std::string(kDefaultProfile)});
+    SKIFF_CHECK(replace_default());
+  } else if (!is_current) {
+    // Another release may have loaded it. Running containers get the new rules too.
+    if (const Result<void> replaced = replace_default(); !replaced) {
+      log::warn("runtime", "failed to update the AppArmor profile", {{"error", replaced.error()}});
+    }
+  }
+  is_current = true;
+  return {};
+}
+
 }  // namespace
+
+std::string_view default_apparmor_policy() { return kDefaultProfileText; }
+
+bool is_unconfined_label(std::string_view label) {
+  label = trim(label);
+  return label == "unconfined" || label.ends_with(" (unconfined)");
+}
+
+bool apparmor_label_has(std::string_view label, std::string_view profile) {
+  const std::string stack = fmt::format("//&{}//&", label.substr(0, label.rfind(" (")));
+  return stack.find(fmt::format("//&{}//&", profile)) != std::string::npos;
+}
 
 bool has_apparmor() {
   return files::read_or_empty("/sys/module/apparmor/parameters/enabled").starts_with('Y');
@@ -72,7 +113,7 @@ Result<std::string> apparmor_profile(const std::string& requested, bool privileg
   }
   if (privileged) return std::string();
   // If skiff itself is confined, it cannot select a profile, and containers inherit its own.
-  const bool unconfined = files::read_or_empty("/proc/self/attr/current").starts_with("unconfined");
+  const bool unconfined = is_unconfined_label(files::read_or_empty("/proc/self/attr/current"));
   const Result<void> loaded =
       unconfined ? load_default()
                  : Error{Code::unavailable, "skiff itself is confined by AppArmor"};

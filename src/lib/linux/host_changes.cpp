@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <optional>
 
+#include "apparmor.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -93,7 +94,7 @@ bool confines_a_process(const std::string& profile) {
   real_system().list_directory("/proc", processes, true);
   return std::ranges::any_of(processes, [&](const std::string& pid) {
     const Result<std::string> label = files::read("/proc/" + pid + "/attr/current");
-    return label && label->starts_with(profile + " (");
+    return label && apparmor_label_has(*label, profile);
   });
 }
 
