@@ -22,8 +22,8 @@
 namespace skiff::localcluster {
 namespace {
 
-// A node expects what an init system provides: shared mounts, and a /run in memory, which holds
-// the Secrets of pods. What the engine has mounted in /run stays visible.
+// A node expects what an init system provides: shared mounts, and a /run that is empty at each
+// start. What the engine has mounted in /run stays visible.
 Result<void> prepare_container_mounts() {
   const UniqueFd original(::open("/run", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (::mount("tmpfs", "/run", "tmpfs", MS_NOSUID | MS_NODEV, "mode=755") != 0) {
@@ -152,7 +152,7 @@ Result<int> entrypoint_main(cmdutil::CommandLine& line) {
   ContainerInit init;
   const std::vector<std::string>& args = line.args();
   const std::string command = args.empty() ? "" : args.front();
-  // Other commands may need no privileges. A kubelet checks /run itself.
+  // Other commands may need no privileges.
   if (const Result<void> mounted = prepare_container_mounts(); !mounted) {
     const bool starts_cluster = command == "up" && args.back() != "--help";
     if (starts_cluster || mounted.error().code != Code::forbidden) return mounted.error();

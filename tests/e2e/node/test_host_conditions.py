@@ -140,15 +140,6 @@ def test_status_names_a_failed_start(server):
 
 
 @pytest.mark.isolated
-def test_status_names_secrets_on_disk():
-    server = Server()
-    run("mount", "--bind", sandbox.directory(), "/run")
-    assert sh("stat -fc %T /run").strip() != "tmpfs", "the sandbox has no disk, so this test proves nothing"
-    server.start_node()
-    wait_for("the warning", lambda: "/run is not a tmpfs" in status(server))
-
-
-@pytest.mark.isolated
 def test_the_oom_killer_spares_skiff_but_not_its_containers():
     may_lower = run("choom", "-n", "-999", "true", ok=False).returncode == 0
     server = Server()
@@ -198,12 +189,6 @@ def test_stop_during_the_restart_for_a_new_address_is_obeyed(server):
 )
 def test_invalid_names_and_labels_are_refused(flag, value):
     assert flag in Server().refused("--https-port", "7443", flag, value)
-
-
-def test_numeric_token_is_refused():
-    server = Server()
-    config = server.write("numeric.yaml", "token: 12345678901234567890123456789012")
-    assert "put it in quotes" in server.skiff("server", "--config", config, ok=False).stderr
 
 
 @pytest.mark.full

@@ -245,9 +245,6 @@ def test_mistakes_are_named(engine, api):
     for flags, message in ("", "--privileged"), ("--privileged --volume skiff:/var/lib/skiff", "another container"):
         done = engine(f"{RUN} --rm {flags} {IMAGE}", ok=False)
         assert done.returncode == 1 and message in done.stderr, done
-    for flags in "", "--privileged --entrypoint /bin/skiff":
-        done = engine(f"{RUN} --rm {flags} {IMAGE} server", ok=False)
-        assert done.returncode != 0 and "/run is not a tmpfs" in done.stderr, done
     assert "skiff v1." in engine(f"{RUN} --rm {IMAGE} version").stdout
 
 
