@@ -75,7 +75,7 @@ Task<Result<std::string>> upload_archive(Env env, client::HttpClient* client, st
     NodeCall call;
     call.path = "/upload";
     call.query.add("id", id);
-    call.query.add("offset", std::to_string(offset));
+    call.query.add("offset", fmt::to_string(offset));
     SKIFF_CO_TRY(call.body, files::read_at(file.get(), offset, kPieceBytes, path));
     const bool is_last = call.body.size() < kPieceBytes;
     SKIFF_CO_CHECK(co_await call_node(client, node, std::move(call)));
