@@ -27,6 +27,10 @@ namespace {
 // A note in the cache: the configuration of an engine's image, by the engine's ID for it.
 std::string configuration_note(const std::string& id) { return "configuration of " + id; }
 
+std::string key_of_engine(uid_t user, const std::string& program) {
+  return fmt::format("{} {}", user, program);
+}
+
 // Running Podman takes time, and creates its storage.
 bool has_used_podman(const HostSession& session) {
   return session.selects_podman() || cmdutil::path_exists(session.podman_storage()) ||
@@ -134,11 +138,28 @@ Task<Result<void>> EngineImages::check_recovered(commands::ContainerEngine engin
   co_return Result<void>();
 }
 
+Task<void> EngineImages::wait_for_hang(EngineImage image, std::string archive) {
+  constexpr Duration kProbeInterval = 5s;
+  const auto probe = [image, archive]() -> Result<void> {
+    std::error_code absent;
+    const auto size = std::filesystem::file_size(archive, absent);
+    const Result<api::Value> details = commands::inspect_image(image.engine, image.id);
+    if (details || std::filesystem::file_size(archive, absent) != size) return {};
+    return details.error();
+  };
+  for (;;) {
+    co_await env_.clock->sleep_for(kProbeInterval);
+    if (!co_await calls_.run("probe " + archive, IsolatedCalls::kNoLimit, probe)) break;
+  }
+  hanging_[key_of_engine(image.user, image.engine.name)] =
+      std::make_shared<std::atomic<bool>>(true);
+}
+
 Task<Result<std::optional<EngineImage>>> EngineImages::inspect(const HostSession* session,
                                                                std::string program,
                                                                runtime::ImageReference name) {
   constexpr std::size_t kMaxAnswers = 1000;
-  const std::string engine_key = fmt::format("{} {}", session->uid, program);
+  const std::string engine_key = key_of_engine(session->uid, program);
   const std::string key = engine_key + " " + name.to_string();
   const commands::ContainerEngine engine{program, session->launcher, session->environment()};
   const std::uint64_t earlier_inspections = inspection_count_;
@@ -217,8 +238,9 @@ Task<http::Response> EngineImages::update(runtime::ImageReference name) {
     co_return http::Response::text(200, "");
   while (client_ == nullptr) co_await started_.wait();
   const Result<void> loaded = co_await load(image, text);
-  co_return http::Response::text(loaded ? 200 : 500,
-                                 loaded ? image.engine.name : loaded.error().message);
+  if (loaded) co_return http::Response::text(200, image.engine.name);
+  co_return http::Response::text(loaded.error().code == Code::timeout ? 504 : 500,
+                                 loaded.error().message);
 }
 
 Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
@@ -239,7 +261,12 @@ Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
     SKIFF_CHECK(create_archive_file(whole, image.user));
     return commands::save_image(image.engine, image.id, whole);
   };
-  SKIFF_CO_CHECK(co_await calls_.run(whole, IsolatedCalls::kNoLimit, std::move(save)));
+  SKIFF_CO_CHECK(
+      co_await check_recovered(image.engine, key_of_engine(image.user, image.engine.name), name));
+  const std::optional<Result<void>> saved = co_await race_for(
+      calls_.run(whole, IsolatedCalls::kNoLimit, std::move(save)), wait_for_hang(image, whole));
+  if (!saved) co_return Error{Code::timeout, image.engine.name + " does not respond"};
+  if (!*saved) co_return saved->error();
   SKIFF_CO_TRY(const std::string id,
                co_await commands::import_host_image(client_, server, whole, name));
   log::info("up", "loaded an image", {{"image", name}, {"from", image.engine.name}, {"id", id}});

@@ -54,6 +54,8 @@ class EngineImages {
   // Fails with timeout, without much of a wait, if the engine has hung and still does not respond.
   Task<Result<void>> check_recovered(commands::ContainerEngine engine, std::string key,
                                      std::string name);
+  // Returns once the engine neither answers nor adds to `archive`. A large image may take minutes.
+  Task<void> wait_for_hang(EngineImage image, std::string archive);
   Task<Result<std::optional<EngineImage>>> inspect(const HostSession* session, std::string program,
                                                    runtime::ImageReference name);
   // The newest image of that name in any engine.

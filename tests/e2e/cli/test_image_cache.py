@@ -286,7 +286,7 @@ needs_podman = pytest.mark.skipif(not shutil.which("podman"), reason="needs podm
 
 @needs_podman
 def test_what_podman_builds_runs_without_a_load_step(user, hub):
-    api = up(user, "one", "--nodes 2")
+    api = up(user, "one", f"--nodes 2 -- --default-registry={OPEN}")
     build(user, "first", "shop", "example.com/operator:v1")
     assert word(api, "first", "shop", "Always", nodeName="node-2") == "first"
     api.wait_event("first", "Loaded", "podman")
@@ -312,7 +312,7 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
     user.skiff("down one")
     wrapper = '#!/bin/sh\necho "$@" >> ~/calls\n[ "$1" = save ] && echo no space >&2 && exit 1\n'
     user.write("bin/podman", wrapper + f'exec {shutil.which("podman")} "$@"\n', 0o755)
-    user.skiff("up two", env={**user.env, "PATH": f"{user.home}/bin:{user.env['PATH']}"})
+    user.skiff(f"up two -- --default-registry={OPEN}", env={**user.env, "PATH": f"{user.home}/bin:{user.env['PATH']}"})
     assert word(user.api("two"), "cached", "shop", "Never") == "later"
     start_pods(user.api("two"), *(pod(f"replica-{i}", "shop") for i in range(3)))
     assert (user.home / "calls").read_text().count("image inspect") == 1

@@ -14,10 +14,11 @@ from local_clusters import LocalUser
 from manifests import busybox_pod
 from pods import container_status, mounted, start_pods, wait_container
 
-# Has the files that build() writes, and hangs while the file "hangs" exists.
+# Has the files that build() writes, and hangs while the file "hangs" exists. With "hang-at-save", a save creates that.
 DOCKER = r"""#!/bin/sh
 for name; do :; done
 file=~/engine/$(echo "$name" | tr / _)
+[ "$1" = save ] && [ -e ~/hang-at-save ] && mv ~/hang-at-save ~/hangs
 while [ -e ~/hangs ]; do sleep 0.1; done
 [ -e "$file.json" ] || { echo "Error: No such image: $name" >&2; exit 1; }
 if [ "$1" = save ]; then cat "$file.tar"; else cat "$file.json"; fi
@@ -58,7 +59,7 @@ def user():
 @pytest.fixture(scope="module")
 def cluster(user, hub):
     user.write("registries.yaml", 'mirrors: {docker.io: {endpoint: ["http://localhost:5000"]}}')
-    user.skiff("up --nodes 2 --registries registries.yaml")
+    user.skiff("up --nodes 2 --registries registries.yaml -- --disable-default-registry-endpoint")
 
 
 @pytest.fixture
@@ -75,7 +76,7 @@ def image_id(text):
 
 
 def build(user, name, text, **details):
-    """Gives the engine an image with the file /word."""
+    """Gives the engine an image with the file /word. If the cache knows that text, no cluster asks for the archive."""
     description = json.dumps([{"Id": image_id(text), "RepoTags": [name], **details}])
     for key in name.replace("/", "_"), image_id(text):
         user.write(f"engine/{key}.json", description)
@@ -148,7 +149,7 @@ def test_always_asks_the_registry_and_other_policies_the_engine(user, api, hub):
         pytest.param("localhost:5001/404:1", "Normal", marks=pytest.mark.full),
         pytest.param("localhost:5001/429:1", "Warning", marks=pytest.mark.full),
         pytest.param("localhost/podman:latest", "Warning", marks=pytest.mark.full),
-        pytest.param("offline:latest", "Warning", marks=pytest.mark.full),
+        pytest.param("unpublished:latest", "Normal", marks=pytest.mark.full),
     ],
 )
 def test_a_local_image_stands_in_for_a_registry_that_has_none(user, api, name, type):
@@ -164,13 +165,16 @@ def test_no_image_stands_in_for_one_that_is_known_to_differ(user, api):
     load(user, "localhost:5001/200:1", "loaded")
     api.delete("pod", failure(api, "localhost:5001/200:1", "Always"))
     build(user, "foreign:1", "foreign", Os="linux", Architecture="s390x")
-    api.wait_event(failure(api, "foreign:1", "Never"), "NotLoaded", "linux/s390x")
+    foreign = failure(api, "foreign:1", "Never")
+    api.wait_event(foreign, "NotLoaded", "linux/s390x")
     build(user, "broken:1", "earlier")
     assert word(api, "broken:1") == "earlier"
-    build(user, "broken:1", "later")
-    user.write(f"engine/{image_id('later')}.tar", "no archive")
-    event = api.wait_event(failure(api, "broken:1", "Never"), "FailedToLoadImage")
-    assert "ingest" not in event["message"]
+    build(user, "broken:1", "broken")
+    user.write(f"engine/{image_id('broken')}.tar", "no archive")
+    broken = failure(api, "broken:1", "Never")
+    assert "ingest" not in api.wait_event(broken, "FailedToLoadImage")["message"]
+    for name in foreign, broken:  # or they would keep calling the engine
+        api.delete("pod", name)
 
 
 def with_everything(image):
@@ -229,15 +233,17 @@ def test_a_save_keeps_its_images(user, hub):
     hub.push("pulled", "1", ["sh"], layers("saved"))
     build(user, "built:1", "saved")
     images = "built:1", "localhost:5000/pulled:1"
-    names = [start(user.api("saved"), pod(image, node="node-1")) for image in images]
+    pods = [pod(image, node="node-1") for image in images] + [pod(images[1], "Always", "node-1")]
+    names = [start(user.api("saved"), manifest) for manifest in pods]
     user.skiff("save saved")
+    hub.push("pulled", "1", ["sh"], layers("pushed"))
     for image in images:
         build(user, image, "later")
         assert word(user.api("saved"), image, "IfNotPresent", "node-1") == "later"
     user.skiff("reset saved --yes")
     user.skiff("clone saved copy")
     for api in user.api("saved"), user.api("copy"):
-        assert [api.sh(name, "cat /word") for name in names] == ["saved"] * 2
+        assert [api.sh(name, "cat /word") for name in names] == ["saved"] * 3
         assert [word(api, image, "IfNotPresent", "node-1") for image in images] == ["saved"] * 2
     user.skiff("down saved copy")
 
@@ -257,6 +263,24 @@ def test_an_engine_that_hangs_is_waited_for_once(user, api):
     build(user, "hang:1", "after")
     hangs.unlink()
     wait_for("the recovery", lambda: word(api, "hang:1") == "after")
+
+
+@pytest.mark.full
+def test_an_engine_that_hangs_during_a_copy_releases_its_pods(user, api):
+    build(user, "copy:1", "copied")
+    assert word(api, "copy:1") == "copied"
+    build(user, "copy:1", "interrupted")
+    user.write("hang-at-save", "")
+    pods = [pod("copy:1"), pod("copy:1", node="node-1")]
+    for manifest in pods:
+        api.create(manifest)
+    for name in (manifest["metadata"]["name"] for manifest in pods):
+        api.wait_event(name, "Loading", "Waiting for image")
+        wait_for("the pod", lambda: api.get("pod", name)["status"]["phase"] == "Running", 90)
+        api.wait_event(name, "FailedToLoadImage", "docker does not respond")
+        assert api.sh(name, "cat /word") == "copied"
+    (user.home / "hangs").unlink()
+    wait_for("the recovery", lambda: word(api, "copy:1") == "interrupted")
 
 
 def test_a_cluster_of_kind_takes_only_what_is_loaded(user):

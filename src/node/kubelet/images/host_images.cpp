@@ -5,6 +5,16 @@
 #include "skiff/lib/http/client.hpp"
 
 namespace skiff::kubelet {
+namespace {
+
+// Ends only by cancellation.
+Task<void> report_host_delay(Clock* clock, std::function<void()> on_delay) {
+  co_await clock->sleep_for(5s);
+  on_delay();
+  for (;;) co_await clock->sleep_for(1h);
+}
+
+}  // namespace
 
 HostImages::HostImages(Env env, runtime::ImageService& images, const std::string& root_dir)
     : env_(env), images_(images) {
@@ -14,7 +24,7 @@ HostImages::HostImages(Env env, runtime::ImageService& images, const std::string
   if (settings) settings_ = *settings;
 }
 
-Task<HostUpdate> HostImages::update(runtime::ImageReference name) {
+Task<HostUpdate> HostImages::update(runtime::ImageReference name, std::function<void()> on_delay) {
   using enum HostUpdate::Outcome;
   if (settings_.engine_url.empty() || !name.digest.empty() || images_.store() == nullptr)
     co_return HostUpdate();
@@ -28,7 +38,10 @@ Task<HostUpdate> HostImages::update(runtime::ImageReference name) {
   request.headers.add("Authorization", "Bearer " + settings_.logins_token);
   request.timeout = 1h;  // for large images
   http::Client client(env_, http::ClientOptions());
-  auto response = co_await client.request(std::move(request));
+  auto finished = co_await race_for(client.request(std::move(request)),
+                                    report_host_delay(env_.clock, std::move(on_delay)));
+  SKIFF_ENSURE(finished, "the request for an image ended without a result");
+  auto& response = *finished;
   if (!response) co_return HostUpdate{unknown, response.error().message};
   HostUpdate out{failed, std::move(response->body)};
   if (response->status == 200) out.outcome = out.text.empty() ? unchanged : loaded;

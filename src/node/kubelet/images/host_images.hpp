@@ -2,6 +2,7 @@
 // Podman. The protocol is in features/localcluster/engine_images.hpp.
 #pragma once
 
+#include <functional>
 #include <string>
 
 #include "skiff/node/runtime/images.hpp"
@@ -27,7 +28,8 @@ class HostImages {
   HostImages(Env env, runtime::ImageService& images, const std::string& root_dir);
 
   // Returns once the node has the host's image of this name, unless the user has fixed the tag.
-  Task<HostUpdate> update(runtime::ImageReference name);
+  // Calls `on_delay` once if that takes more than a few seconds.
+  Task<HostUpdate> update(runtime::ImageReference name, std::function<void()> on_delay);
 
  private:
   Env env_;

@@ -142,7 +142,13 @@ Task<HostUpdate> ImagePuller::load_from_host(PodPtr pod, PullRequest request) {
   using enum HostUpdate::Outcome;
   const auto name = runtime::ImageReference::parse(request.image);
   if (!name) co_return HostUpdate();
-  HostUpdate update = co_await host_images_.update(*name);
+  const auto report_delay = [&] {
+    events_.event(
+        *pod, "Normal", "Loading",
+        fmt::format("Waiting for image \"{}\" from the host's Docker or Podman", request.image),
+        request.field_path);
+  };
+  HostUpdate update = co_await host_images_.update(*name, report_delay);
   if (update.outcome == loaded) {
     events_.event(*pod, "Normal", "Loaded",
                   fmt::format("Loaded image \"{}\" from the host's {}", request.image, update.text),
