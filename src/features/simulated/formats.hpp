@@ -5,19 +5,20 @@
 
 namespace skiff::simulated {
 
+inline constexpr const char* kRulesShape = R"(
+pods: [{namespace: text, selector: text, starts: text, runs: text, exitCode: int, fails: text}]
+)";
+
+inline api::ConfigFormat rules_format() { return api::ConfigFormat::parse(kRulesShape); }
+
 inline api::ConfigFormat scenario_format() {
-  return api::ConfigFormat::parse(R"(
+  return api::ConfigFormat::parse(std::string(kRulesShape) + R"(
 nodes: int
 seed: int
 lasts: text
 manifests: [text]
 events: [{at: text, apply: text, silent: [text], back: [text], restart: any}]
-pods: [{namespace: text, selector: text, starts: text, runs: text, exitCode: int, fails: text}]
 )");
-}
-
-inline api::ConfigFormat rules_format() {
-  return {api::Value::object({{"pods", scenario_format().shape["pods"]}})};
 }
 
 }  // namespace skiff::simulated

@@ -74,4 +74,4 @@ def test_each_flag_of_k3s_exists_or_gets_the_advice_of_the_guide():
         for flag in flags.split(", "):
             assert refusal(server, flag).lower().endswith(f"{flag}; {advice}".lower())
     assert "--kubelet-config" in refusal(agent, "--config", agent.write("k3s.yaml", "kubelet-arg: [max-pods=9]"))
-    assert "quotes" in refusal(server, "--config", server.write("k3s.yaml", "write-kubeconfig-mode: 0644"))
+    assert "such as 0640" in refusal(server, "--config", server.write("k3s.yaml", "write-kubeconfig-mode: 420"))
