@@ -119,7 +119,7 @@ UniqueFd make_watch(const std::filesystem::path& data_dir,
   const auto add = [&watch](const std::filesystem::path& directory, std::uint32_t events) {
     return ::inotify_add_watch(watch.get(), directory.c_str(), events) >= 0;
   };
-  if (watch && add(data_dir, IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF) &&
+  if (watch && add(data_dir, IN_DELETE_SELF | IN_MOVE_SELF) &&
       add(socket_path.parent_path(), IN_DELETE | IN_MOVE_SELF)) {
     add(data_dir.parent_path(), IN_DELETE);  // a rootless node may not be allowed to read it
     return watch;

@@ -18,28 +18,19 @@
 namespace skiff::serving {
 namespace {
 
-// skiff 0.1.0 announces itself, and then waits 2 s for its predecessor to end.
-constexpr Duration kSuccessorWait = 3s;
-
-// In rising order of consequence.
-enum class Change : std::uint8_t { none, attributes, removal };
-
-// Looks at the watched directories themselves, and at deletions of entries that are in `names`.
-Change change_in(std::string_view events, const api::Value& names) {
-  Change change = Change::none;
+// Whether a watched directory itself is gone, or an entry that is in `names`.
+bool reports_removal(std::string_view events, const api::Value& names) {
   while (events.size() >= sizeof(inotify_event)) {
     inotify_event event{};
     std::memcpy(&event, events.data(), sizeof event);
     const std::string_view padded = events.substr(sizeof event, event.len);
     events.remove_prefix(sizeof event + padded.size());
     if ((event.mask & IN_Q_OVERFLOW) != 0) continue;
-    if (padded.empty())
-      change =
-          std::max(change, (event.mask & IN_ATTRIB) != 0 ? Change::attributes : Change::removal);
+    if (padded.empty()) return true;
     if ((event.mask & IN_DELETE) != 0 && names.has(padded.substr(0, padded.find('\0'))))
-      change = Change::removal;
+      return true;
   }
-  return change;
+  return false;
 }
 
 Task<void> run_into(Runner* runner, Result<void>* outcome) { *outcome = co_await runner->run(); }
@@ -95,9 +86,7 @@ Task<void> Runner::accept_nodes() {
       continue;
     }
     co_await serve_node(std::move(connection));
-    const bool has_successor =
-        last_announcement_ && env_.clock->now() - *last_announcement_ < kSuccessorWait;
-    if (sockets_.empty() || !adoptable_ || has_successor) leave();
+    if (sockets_.empty() || !adoptable_) leave();
   }
 }
 
@@ -175,19 +164,16 @@ Result<void> Runner::listen(Message message) {
   return service_->listen(message.name, message.body, std::move(message.descriptor));
 }
 
-// No node will adopt this process once its control socket or the data directory is gone. Nor will
-// skiff 0.1.0, which needs the ports: it sets the mode of the data directory as the first step of
-// each start, which later releases avoid (daemon::make_data_dir()).
+// No node will adopt this process once its control socket or the data directory is gone.
 // `events` is an inotify instance, and the keys of `names` are the base names of those two files.
 Task<void> Runner::watch(UniqueFd events, api::Value names) {
   asio::posix::stream_descriptor inotify(env_.executor, events.release());
   for (std::string buffer(1024, '\0');;) {
     const std::size_t size =
         co_await inotify.async_read_some(asio::buffer(buffer), asio::use_awaitable);
-    const Change change = change_in(std::string_view(buffer).substr(0, size), names);
-    if (change == Change::attributes) last_announcement_ = env_.clock->now();
-    if (change == Change::removal) adoptable_ = false;
-    if (change != Change::none && node_ == nullptr) leave();
+    if (!reports_removal(std::string_view(buffer).substr(0, size), names)) continue;
+    adoptable_ = false;
+    if (node_ == nullptr) leave();
   }
 }
 

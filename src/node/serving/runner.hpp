@@ -40,7 +40,6 @@ class Runner {
   std::string identity_;
   MessageSocket* node_ = nullptr;  // once it has been greeted
   bool adoptable_ = false;
-  std::optional<TimePoint> last_announcement_;  // of 0.1.0
   bool leaving_ = false;
   Signal leave_requested_;
   Result<void> outcome_;

@@ -20,8 +20,8 @@ Result<void> make_data_dir(const std::string& path) {
     return annotate(errno_error(ec.value(), "failed to create the data directory " + path),
                     "choose another with --data-dir");
   }
-  // Only what differs is changed: serving processes take a change of the directory's attributes
-  // for the start of skiff 0.1.0, and leave their ports to it.
+  // Only what differs is changed: the serving processes of release 0.2.0 end when the
+  // directory's attributes change.
   if (struct stat state{}; ::stat(path.c_str(), &state) != 0 || (state.st_mode & 07777U) != 0700)
     ::chmod(path.c_str(), 0700);
   // Images and volumes would inherit a default ACL, which changes what pods may access.

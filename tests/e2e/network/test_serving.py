@@ -276,20 +276,22 @@ def test_they_follow_changed_flags(node):
 
 
 @pytest.mark.full
-def test_they_leave_their_ports_to_a_release_that_does_not_know_them(node):
-    node.stop()
-    assert serving_processes(node.state)
-    node.data.chmod(0o700)  # the first step of each start of 0.1.0
-    wait_equal(lambda: serving_processes(node.state), [])
-    for port in 80, 443, 753:
-        socket.create_server(("", port)).close()
+def test_they_stay_when_the_attributes_of_the_data_directory_change(node):
+    before = serving_processes(node.state)
+    for _ in "running", "stopped":
+        node.data.chmod(0o700)
+        os.chown(node.data, 0, 0)
+        node.data.touch()
+        node.stop()
+    assert lookup() == OK and status("outside") == 200
+    node.start()
+    assert lookup() == OK and serving_processes(node.state) == before
 
 
 @pytest.mark.full
 def test_they_leave_when_no_node_can_adopt_them(node):
     (socket_file,) = pathlib.Path(node.state).glob("serving/dns-server.*")
     socket_file.unlink()
-    time.sleep(4)  # longer than they remember a start of 0.1.0
     node.stop()
     wait_equal(lambda: serving_processes(node.state, "dns-server"), [])
     assert status("outside") == 200
