@@ -18,6 +18,7 @@
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/node_checks.hpp"
+#include "skiff/program/cmdutil/own_context.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/start_error.hpp"
@@ -324,6 +325,12 @@ Task<void> poll_node(Env env, const ServiceManager* service, const daemon::NodeO
   }
 }
 
+Task<Result<std::shared_ptr<client::HttpClient>>> make_own_client(Env env,
+                                                                  const std::string& kubeconfig) {
+  return cmdutil::make_client(
+      env, {.context = cmdutil::own_context(kubeconfig), .kubeconfig = kubeconfig});
+}
+
 }  // namespace
 
 Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
@@ -349,9 +356,8 @@ Task<Result<void>> check_can_restart(Env env, const ServiceManager* service,
   }
   // Only the server can tell a wrong root key, or may read a hardened control plane's files. One
   // that does not answer may be what the installation is meant to repair.
-  const cmdutil::ClusterSelector cluster{.kubeconfig = options.agent ? cmdutil::kHardenedKubeconfig
-                                                                     : options.kubeconfig()};
-  const auto client = co_await cmdutil::make_client(env, cluster);
+  const auto client = co_await make_own_client(
+      env, options.agent ? cmdutil::kHardenedKubeconfig : options.kubeconfig());
   if (!client) co_return Result<void>();
   const auto status = co_await race_for(
       cmdutil::get_record<cmdutil::ClusterStatus>(client->get(), "/skiff/v1/status?local=true"),
@@ -363,7 +369,7 @@ Task<Result<void>> check_can_restart(Env env, const ServiceManager* service,
 }
 
 Task<Result<void>> probe_api(Env env, std::string kubeconfig, const char* path) {
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, {.kubeconfig = kubeconfig}));
+  SKIFF_CO_TRY(const auto client, co_await make_own_client(env, kubeconfig));
   SKIFF_CO_TRY(const auto response, co_await client->request({.url = path, .timeout = 5s}));
   if (response.status == 200) co_return Result<void>();
   auto lines = split_nonempty<std::string>(response.body, "\n");

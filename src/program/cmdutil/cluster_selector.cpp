@@ -10,6 +10,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/own_context.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 
@@ -51,8 +52,8 @@ bool has_context(const Value& config, const std::string& name) {
 }
 
 ClusterTarget target_of(const LocalCluster& cluster) {
-  return {KubeconfigFiles::named(cluster.kubeconfig()), "", cluster.file("node-1"), cluster,
-          std::nullopt};
+  return {KubeconfigFiles::named(cluster.kubeconfig()), own_context(cluster.kubeconfig()),
+          cluster.file("node-1"), cluster, std::nullopt};
 }
 
 ClusterTarget target_of_data_dir(const std::string& data_dir) {
@@ -60,7 +61,8 @@ ClusterTarget target_of_data_dir(const std::string& data_dir) {
     std::error_code ec;
     if (fs::equivalent(cluster.file("node-1"), data_dir, ec)) return target_of(cluster);
   }
-  return {KubeconfigFiles::named(data_dir + "/kubeconfig"), "", data_dir, std::nullopt,
+  const std::string kubeconfig = data_dir + "/kubeconfig";
+  return {KubeconfigFiles::named(kubeconfig), own_context(kubeconfig), data_dir, std::nullopt,
           std::nullopt};
 }
 
@@ -75,6 +77,7 @@ ClusterTarget target_of_own_node() {
                              ::access((target.data_dir + "/agent.json").c_str(), F_OK) != 0;
   if (!is_other_node && !is_own_server && ::access(kHardenedKubeconfig, R_OK) == 0) {
     target.kubeconfig = KubeconfigFiles::named(kHardenedKubeconfig);
+    target.context = own_context(kHardenedKubeconfig);
   }
   return target;
 }

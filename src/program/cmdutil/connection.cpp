@@ -1,6 +1,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 
 #include "skiff/api/stored_json.hpp"
+#include "skiff/program/cmdutil/own_context.hpp"
 
 namespace skiff::cmdutil {
 namespace {
@@ -28,9 +29,11 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSe
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir) {
-  const ClusterTarget target{.kubeconfig =
-                                 client::KubeconfigFiles::named(data_dir + "/kubeconfig")};
-  SKIFF_CO_TRY(auto access, co_await env.blocking->run([target] { return read_access(target); }));
+  const auto read = [path = data_dir + "/kubeconfig"] {
+    return read_access(
+        {.kubeconfig = client::KubeconfigFiles::named(path), .context = own_context(path)});
+  };
+  SKIFF_CO_TRY(auto access, co_await env.blocking->run(read));
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 
