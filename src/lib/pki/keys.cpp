@@ -10,6 +10,7 @@
 #include "openssl.hpp"
 #include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/integrity.hpp"
 
 namespace skiff::pki {
 namespace {
@@ -68,6 +69,20 @@ PkeyPtr public_key_in(const PemBlock& block) {
 }
 
 }  // namespace
+
+bool is_damaged_block(const PemBlock& block) {
+  init_openssl();
+  if (block.label == "CERTIFICATE" || block.label == "PUBLIC KEY") {
+    const bool is_readable = public_key_in(block) != nullptr;
+    ERR_clear_error();
+    return !is_readable;
+  }
+  if (block.label != "PRIVATE KEY" && block.label != "EC PRIVATE KEY" &&
+      block.label != "RSA PRIVATE KEY")
+    return false;
+  const PkeyPtr key = private_key_in(block);
+  return !key || (check_key_type(key.get()) && !check_halves_match(key.get()));
+}
 
 void init_openssl() {
   static const int once = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);

@@ -21,6 +21,7 @@
 #include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/daemon/heap_maintenance.hpp"
+#include "skiff/program/daemon/kept_files.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/process_metrics.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
@@ -90,7 +91,7 @@ class Agent {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
     // Joining waits for as long as no server is reachable.
     const auto started = co_await race_for(start(), wait_for_stop(&signals, exit_code));
-    if (started) daemon::report_start(node_.data_dir, *started);
+    if (started) daemon::report_start(node_.data_dir, protected_files_.explain(*started));
     if (started && !*started) {
       *exit_code = 1;
     } else if (started) {
@@ -164,7 +165,7 @@ class Agent {
   }
 
   void start_scrubber() {
-    protected_files_.copy_irreplaceable();
+    protected_files_.adopt_after_start();
     scrubber_->add(protected_files_.row());
     worker_->add_scrubbed_files(*scrubber_);
     if (offline_store_) {
@@ -251,8 +252,7 @@ class Agent {
   Result<void> open_offline_cache() {
     if (const Result<void> read = keyring_ ? Result<void>() : read_root_keys(); !read) {
       log::warn("agent", "replacing the key of the offline cache", {{"error", read.error()}});
-      std::error_code ec;
-      std::filesystem::remove(node_.data_dir + "/pki/encryption.keys", ec);
+      SKIFF_CHECK(daemon::remove_protected(node_.data_dir + "/pki/encryption.keys", read.error()));
       SKIFF_CHECK(read_root_keys());
     }
     SKIFF_TRY(const auto keys, keyring_->get_or_generate_root_keys(random_));
@@ -261,6 +261,12 @@ class Agent {
     offline_store_->on_damage([dir = node_.data_dir](const auto& path, const std::string& what) {
       daemon::report_repair(dir, OfflineStore::kName,
                             what + daemon::keep_damaged_file(dir, path, OfflineStore::kName));
+    });
+    offline_store_->on_unknown_key([dir = node_.data_dir, is_reported = false](
+                                       const auto& path, const std::string& what) mutable {
+      const auto kept = daemon::keep_file(dir, OfflineStore::kName, path, daemon::Kept::replaced);
+      if (kept && !std::exchange(is_reported, true))
+        daemon::report_change(dir, OfflineStore::kName, what, *kept);
     });
     offline_store_->load();
     exits_.defer_task("the offline cache", [this] { return offline_store_->flush(); });

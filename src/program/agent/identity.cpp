@@ -39,7 +39,7 @@ Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
     log::warn("agent", "replacing the unusable node key", {{"error", stored.error()}});
   }
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
-  SKIFF_CHECK(files::write_private(path, key.to_pem()));
+  SKIFF_CHECK(daemon::write_protected(path, key.to_pem()));
   return key;
 }
 
@@ -104,7 +104,7 @@ bool keep_or_use_former_certificate(const daemon::NodeOptions& options, NodeIden
   if (is_from_signing_ca(identity.client, identity.ca_pem)) return false;
   const std::string path = pki_dir(options) + "/node-former.crt";
   if (is_issued_by(identity.client.certificate_pem, identity.ca_pem)) {
-    if (const auto saved = files::write_public(path, identity.client.certificate_pem); !saved)
+    if (const auto saved = daemon::write_protected(path, identity.client.certificate_pem); !saved)
       log::warn("agent", "failed to keep the former certificate", {{"error", saved.error()}});
     return false;
   }
@@ -139,8 +139,8 @@ Result<void> restore_credentials(const daemon::NodeOptions& options) {
   SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
   if (certificate.subject().common_name != node_user(options.node_name))
     return invalid("not this node's");
-  SKIFF_CHECK(files::write_public(pki_dir(options) + "/ca.crt", ca));
-  return pki::save_key_pair(pki_dir(options), "node", pair);
+  SKIFF_CHECK(daemon::write_protected(pki_dir(options) + "/ca.crt", ca));
+  return daemon::write_protected_pair(pki_dir(options), "node", pair);
 }
 
 // For a node whose certificate expired while it was offline. Its private key still proves its
@@ -245,8 +245,8 @@ Result<std::string> token_for_joining(const daemon::NodeOptions& options,
 }
 
 void save_node_certificates(const daemon::NodeOptions& options, NodeIdentity& identity) {
-  Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
-  if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
+  Result<void> saved = daemon::write_protected_pair(pki_dir(options), "node", identity.client);
+  if (saved) saved = daemon::write_protected_pair(pki_dir(options), "kubelet", identity.serving);
   if (!saved && identity.saved) {
     log::error("agent", "failed to save the node's certificates; retrying",
                {{"error", saved.error()}});
@@ -271,7 +271,7 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, daemon::NodeOptions opti
   if (all || renewal_time(old.client, old.ca_pem) <= now) {
     SKIFF_CO_TRY(out.client, co_await certify_node_key(env, &client, options));
     // In case the next request fails. An error is reported below.
-    (void)pki::save_key_pair(pki_dir(options), "node", out.client);
+    (void)daemon::write_protected_pair(pki_dir(options), "node", out.client);
   }
   if (all || renewal_time(old.serving, old.ca_pem) <= now ||
       !covers_node_addresses(old.serving, options)) {
@@ -304,9 +304,9 @@ Task<Result<NodeIdentity>> join_as_node(Env env, daemon::NodeOptions options, st
   if (!pair) co_return annotate(pair.error(), "cannot join");
   out.client = std::move(*pair);
   const std::string directory = pki_dir(options);
-  SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
+  SKIFF_CO_CHECK(daemon::write_protected(directory + "/ca.crt", out.ca_pem));
   SKIFF_CO_CHECK(save_node_settings(options, out.settings));
-  SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+  SKIFF_CO_CHECK(daemon::write_protected_pair(directory, "node", out.client));
   co_return co_await renew_node_identity(env, options, server, std::move(out), false);
 }
 

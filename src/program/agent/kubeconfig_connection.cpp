@@ -14,6 +14,7 @@
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
 #include "skiff/program/agent/server_list.hpp"
+#include "skiff/program/cmdutil/own_context.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
@@ -42,11 +43,6 @@ struct KubeconfigJoin {
 KubeconfigJoin read_join_record(const std::string& data_dir) {
   const auto record = api::read_record<KubeconfigJoin>(data_dir + "/agent.json");
   return record ? *record : KubeconfigJoin();
-}
-
-Result<void> write_if_changed(const std::string& path, const std::string& text) {
-  const Result<std::string> old = files::read(path);
-  return old && *old == text ? Result<void>() : daemon::write_protected(path, text);
 }
 
 std::string kubeconfig_of(const ClusterAccess& access) {
@@ -154,7 +150,8 @@ Task<Result<std::string>> KubeconfigConnection::load() {
   }
   const std::string saved_path = node_.kubeconfig();
   if (has_joined_with_kubeconfig(node_.data_dir) && cmdutil::path_exists(saved_path)) {
-    Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, saved_path, "");
+    Result<ClusterAccess> saved =
+        co_await client::load_kubeconfig(env_, saved_path, cmdutil::own_context(saved_path));
     const auto certificate = saved ? node_certificate_in(*saved, node_.node_name) : saved.error();
     if (!certificate) co_return annotate(certificate.error(), saved_path);
     if (*certificate) access_ = std::move(*saved);
@@ -280,8 +277,8 @@ Result<void> KubeconfigConnection::use_certificate() {
 Result<void> KubeconfigConnection::save() {
   saved_ = false;
   const KubeconfigJoin record{true, cluster_dns_};
-  SKIFF_CHECK(write_if_changed(node_.data_dir + "/agent.json", api::record_json(record)));
-  SKIFF_CHECK(write_if_changed(node_.kubeconfig(), kubeconfig_of(access_)));
+  SKIFF_CHECK(daemon::write_protected(node_.data_dir + "/agent.json", api::record_json(record)));
+  SKIFF_CHECK(daemon::write_protected(node_.kubeconfig(), kubeconfig_of(access_)));
   SKIFF_CHECK(daemon::NodeRecord{node_.node_name, ""}.write(node_.data_dir));
   saved_ = true;
   return {};
@@ -297,7 +294,8 @@ Result<void> KubeconfigConnection::sign_serving_certificate() {
   leaf.server = true;
   SKIFF_TRY(serving_, ca.issue(*env_.clock, *env_.random, leaf));
   serving_.certificate_pem += ca.certificate().to_pem();
-  const Result<void> written = pki::save_key_pair(node_.data_dir + "/pki", "kubelet", serving_);
+  const Result<void> written =
+      daemon::write_protected_pair(node_.data_dir + "/pki", "kubelet", serving_);
   if (!written) {
     log::error("agent", "failed to save the serving certificate", {{"error", written.error()}});
   }
@@ -376,7 +374,7 @@ Task<Result<void>> KubeconfigConnection::renew_serving_certificate() {
                                                     certified_addresses(node_)));
   SKIFF_CO_CHECK(http::check_identity(joining::tls_identity(pair)));
   serving_ = std::move(pair);
-  co_return pki::save_key_pair(node_.data_dir + "/pki", "kubelet", serving_);
+  co_return daemon::write_protected_pair(node_.data_dir + "/pki", "kubelet", serving_);
 }
 
 joining::KubeletIdentity KubeconfigConnection::identity() const {

@@ -1,7 +1,6 @@
 #include "offline_store.hpp"
 
 #include <filesystem>
-#include <numeric>
 
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/record.hpp"
@@ -21,11 +20,6 @@ constexpr Duration kWriteBurst = 1min;              // unused time that may be s
 constexpr Duration kWriteDelay = 50ms;
 constexpr Duration kWriteRetryDelay = 30s;
 constexpr const char* kEncryptionContext = "offline cache";
-
-bool is_nearly_equal(std::string_view id, std::string_view other) {
-  return id.size() == other.size() && std::inner_product(id.begin(), id.end(), other.begin(), 0,
-                                                         std::plus(), std::not_equal_to()) <= 2;
-}
 
 struct ResponseFile {
   CachedResponse response;  // its objects are large, so they are moved separately
@@ -92,11 +86,14 @@ void OfflineStore::load() {
     if (!response) {
       log::warn("agent", "discarding an unusable file of the offline cache",
                 {{"file", file.path().string()}, {"error", response.error()}});
-      // Not an interrupted write, nor a file from before the user replaced the key.
       const auto key =
           pki::encrypted_with(files::read_or_empty(file.path(), 2 * kMaxResponseBytes));
-      const auto is_ours = [&](const std::string& id) { return is_nearly_equal(id, *key); };
-      if (!file.path().has_extension() && (!key || std::ranges::any_of(keys_.ids(), is_ours))) {
+      const bool is_unfinished = file.path().has_extension();
+      if (!is_unfinished && key && !keys_.contains(*key)) {
+        report_unknown_key_(
+            file.path(),
+            "a file of the offline cache was damaged, or has a key that this node no longer has");
+      } else if (!is_unfinished) {
         report_(file.path(),
                 "a file of the offline cache was damaged; until a server has sent its "
                 "objects again, pods that need them do not start");

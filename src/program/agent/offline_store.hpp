@@ -51,6 +51,8 @@ class OfflineStore {
   // Both call `report` before they remove or replace a damaged file, on a thread that may block.
   using Reporter = std::function<void(const std::string& path, const std::string& what)>;
   void on_damage(Reporter report) { report_ = std::move(report); }
+  // The same for a file that names another key, as all do once the user has replaced the key.
+  void on_unknown_key(Reporter report) { report_unknown_key_ = std::move(report); }
 
   const std::map<std::string, CachedResponsePtr>& all() const noexcept { return responses_; }
   CachedResponsePtr find(const std::string& key) const;  // null when absent
@@ -88,6 +90,7 @@ class OfflineStore {
   std::map<std::string, CachedResponsePtr> responses_;  // by key
   std::vector<CachedResponsePtr> evicted_;              // whose files have yet to be deleted
   Reporter report_ = [](const std::string&, const std::string&) {};
+  Reporter report_unknown_key_ = report_;
   Signal changed_;
   Mutex write_mutex_{env_.executor};
   bool failing_ = false;  // the latest write failed

@@ -16,7 +16,7 @@ namespace skiff::agent {
 namespace {
 
 Result<void> save_trusted_ca(const daemon::NodeOptions& options, const std::string& ca_pem) {
-  return files::write_public(options.data_dir + "/pki/ca.crt", ca_pem);
+  return daemon::write_protected(options.data_dir + "/pki/ca.crt", ca_pem);
 }
 
 }  // namespace

@@ -54,6 +54,7 @@ void Worker::discard_damaged_checkpoints(const std::string& data_dir) {
     if (!is_damaged_checkpoint(text)) continue;
     if (!is_synced && text && (text->empty() || text->find('\0') != std::string::npos)) {
       log::warn("agent", "discarding an unfinished checkpoint", {{"path", path}});
+      if (!text->empty()) daemon::keep_damaged_file(data_dir, path, "unfinished-checkpoint");
       ::unlink(path.c_str());
       continue;
     }

@@ -14,6 +14,7 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/kept_files.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
 
 namespace skiff::daemon {
@@ -110,21 +111,8 @@ Result<std::string> archive_damaged_database(const std::string& data_dir) {
 
 std::string keep_damaged_file(const std::string& data_dir, const std::string& path,
                               std::string name) {
-  constexpr int kMaxKept = 3;
-  std::ranges::replace(name, '/', '-');
-  int number = 1;
-  // A damaged key is as secret as an intact one. `pki` may be on another device, and `damaged` has
-  // databases, which the keys decrypt.
-  const bool is_secret = path.starts_with(data_dir + "/pki/") || path == data_dir + "/kubeconfig";
-  const std::string directory = data_dir + (is_secret ? "/pki/.damaged" : "/damaged/files");
-  const auto kept = [&] { return fmt::format("{}/{}.{}", directory, name, number); };
-  while (number < kMaxKept && cmdutil::path_exists(kept())) ++number;
-  if (!cmdutil::path_exists(path) || !files::make_private_directory(directory)) return "";
-  ::unlink(kept().c_str());
-  std::error_code ec;
-  fs::create_hard_link(path, kept(), ec);
-  if (ec) fs::copy_file(path, kept(), ec);  // as from another file system
-  return ec ? "" : ", and kept the damaged file as " + kept();
+  const Result<std::string> kept = keep_file(data_dir, name, path, Kept::damaged);
+  return kept ? ", and kept the damaged file as " + *kept : "";
 }
 
 void free_space_if_full(const std::string& data_dir, RemoveLogs remove_logs) {

@@ -10,6 +10,7 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
@@ -144,7 +145,7 @@ std::optional<Ownership> read_ownership(const std::string& data_dir) {
 Result<void> write_ownership(const std::string& data_dir, const Ownership& ownership) {
   files::AtomicFile file(owner_path(data_dir));
   SKIFF_CHECK(file.open());
-  SKIFF_CHECK(file.write(api::record_json(ownership) + "\n"));
+  SKIFF_CHECK(file.write(files::with_checksum(api::record_json(ownership)) + "\n"));
   if (!ownership.found.empty()) SKIFF_CHECK(file.sync());
   return file.commit();
 }

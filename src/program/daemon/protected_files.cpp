@@ -4,361 +4,296 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <bit>
 #include <filesystem>
 
+#include "file_evidence.hpp"
+#include "node_kubeconfig.hpp"
+#include "proved_version.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
-#include "skiff/lib/base/fnv.hpp"
-#include "skiff/lib/base/pem.hpp"
-#include "skiff/lib/base/text.hpp"
-#include "skiff/lib/pki/encryption.hpp"
-#include "skiff/lib/pki/integrity.hpp"
-#include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/daemon/kept_files.hpp"
 #include "skiff/program/daemon/scrubber.hpp"
 
 namespace skiff::daemon {
-
-struct ProtectedFile {
-  enum class Format : std::uint8_t { pem, root_keys, digest, json, lines, kubeconfig };
-  enum class IfMissing : std::uint8_t {
-    restore,
-    renew,   // a start makes a new one, which is what somebody who removes the file wants
-    accept,  // removing it is how a setting or a trust is ended
-  };
-
-  std::string_view name;  // in the data directory
-  Format format;
-  IfMissing if_missing;
-  // Names, separated by spaces. If all of them are gone too, the file was removed on purpose, as
-  // the manual says for rejoining a server or replacing a node.
-  std::string_view belongs_with = "";
-};
-
 namespace {
 
 using enum ProtectedFile::Format;
 using enum ProtectedFile::IfMissing;
 
-constexpr std::string_view kRootKeysFile = "pki/encryption.keys";
-constexpr std::string_view kClusterState = "state.db raft pki/ca.crt";
-
-// docs/reference/data-directory.md describes these.
-constexpr ProtectedFile kProtectedFiles[] = {
-    {"pki/ca.crt", pem, restore, "state.db raft pki/ca.key pki/node.crt"},
-    {"pki/ca.key", pem, restore, kClusterState},
-    {"pki/service-account.key", pem, restore, kClusterState},
-    {"pki/cluster-id", digest, restore, kClusterState},
-    {kRootKeysFile, root_keys, restore, kClusterState},
-    {"pki/ca-trust.crt", pem, accept},
-    {"pki/ca-cross.crt", pem, accept},
-    {"pki/service-account-trust.pem", pem, accept},
-    {"pki/node.crt", pem, restore, "kubeconfig"},
-    {"pki/node.key", pem, restore, "pki/node.crt"},
-    {"pki/node-former.crt", pem, accept},
-    {"pki/admin.crt", pem, renew, "pki/admin.key"},
-    {"pki/admin.key", pem, renew, "pki/admin.crt"},
-    {"pki/front-proxy-ca.crt", pem, renew, "pki/front-proxy-ca.key"},
-    {"pki/front-proxy-ca.key", pem, renew, "pki/front-proxy-ca.crt"},
-    {"pki/front-proxy-client.crt", pem, renew, "pki/front-proxy-client.key"},
-    {"pki/front-proxy-client.key", pem, renew, "pki/front-proxy-client.crt"},
-    {"pki/kubelet.crt", pem, renew, "pki/kubelet.key"},
-    {"pki/kubelet.key", pem, renew, "pki/kubelet.crt"},
-    {"pki/node-api-user.crt", pem, renew, "pki/node-api-user.key"},
-    {"pki/node-api-user.key", pem, renew, "pki/node-api-user.crt"},
-    {"pki/peer.crt", pem, renew, "pki/peer.key"},
-    {"pki/peer.key", pem, renew, "pki/peer.crt"},
-    {"pki/server.crt", pem, renew, "pki/server.key"},
-    {"pki/server.key", pem, renew, "pki/server.crt"},
-    {"server.json", json, restore, "raft"},
-    {"node.json", json, restore, "state.db raft pki/ca.crt pki/kubelet.crt"},
-    {"agent.json", json, restore, "pki/node.crt pki/kubelet.crt"},
-    {"owner.json", json, restore, "node.json"},
-    {"kubeconfig", kubeconfig, renew, "pki/admin.crt pki/node.crt"},
-    {"servers", lines, renew, "pki/node.crt"},
-    {"pod-range", lines, restore, "kubelet"},
-    {"ipv6-only", lines, restore, kClusterState},
-    {"cri-socket", lines, accept},
-    {"runtime/cri-image-access.json", json, restore, "cri-socket"},
-};
-
 constexpr Duration kFullCheckInterval = 1h;
 // Somebody who is replacing a file may have truncated or removed it a moment ago.
 constexpr Duration kTimeForWriters = 3s;
 
-std::string copy_path(const std::string& data_dir, const ProtectedFile& file) {
-  const bool is_secret = file.name.starts_with("pki/") || file.format == kubeconfig;
-  return fmt::format("{}/{}/{}", data_dir, is_secret ? "pki/.copies" : "copies",
-                     file.name.substr(file.name.rfind('/') + 1));
+// Nothing is lost with such a file, because skiff makes it again.
+bool is_derived(const ProtectedFile& file) {
+  return file.if_missing == renew || file.format == pod_range || file.format == lines;
 }
 
-std::string encode_copy(std::string_view text) {
-  return fmt::format("{:016x}\n{}", fnv1a_64(text), text);
+// For a change that does not touch what the file is for.
+bool works_as_before(const ProtectedFile& file, std::string_view text, std::string_view good) {
+  if (file.format == kubeconfig)
+    return has_same_own_entries(parse_node_kubeconfig(text), parse_node_kubeconfig(good));
+  if (file.format == root_keys) return !missing_root_key(text, root_key_ids(good));
+  return file.format == json;
 }
 
-// Fails with invalid if the copy is damaged.
-Result<std::string> read_copy(const std::string& path) {
-  SKIFF_TRY(const std::string encoded, files::read_uncached(path));
-  std::string text = encoded.substr(encoded.find('\n') + 1);
-  if (encoded != encode_copy(text)) return invalid(path + " is damaged");
-  return text;
+Result<void> discard_damaged_copy(const std::string& data_dir, const ProtectedFile& file) {
+  const std::string name(file.name), copy = file.copy_in(data_dir);
+  const std::string kept = keep_damaged_file(data_dir, copy, name + "-copy");
+  if (::unlink(copy.c_str()) != 0) return errno_error(errno, "failed to remove " + copy);
+  report_repair(data_dir, name, "the copy of " + name + " was damaged; skiff replaces it" + kept);
+  return {};
 }
 
-// No copy is better than an outdated one.
-Result<void> write_copy(const std::string& path, std::string_view text) {
-  const Result<void> written = files::write_private(path, encode_copy(text));
-  if (!written) ::unlink(path.c_str());
-  return written;
-}
-
-// Only the form: a key that skiff cannot use is for the start to refuse, and not to be replaced.
-bool is_well_formed(const ProtectedFile& file, std::string_view text) {
-  // Erased flash memory reads as 0xff, which UTF-8 does not use.
-  const auto is_binary = [](unsigned char c) {
-    return c == 0xff || (c < ' ' && std::isspace(c) == 0);
-  };
-  if (std::ranges::any_of(text, is_binary)) return false;
-  switch (file.format) {
-    case pem: {
-      const std::size_t begin = text.rfind("-----BEGIN "), end = text.rfind("-----END ");
-      if (begin == text.npos) return file.if_missing == accept && trim(text).empty();
-      return end != text.npos && end > begin && text.find("-----", end + 5) != text.npos;
+// Once the user supplies the root keys, none of those may stay on the disk. Older snapshots may
+// need the other generated ones.
+Result<void> keep_unsupplied_root_keys(const std::string& data_dir, const ProtectedFile& file,
+                                       const std::optional<std::string>& good,
+                                       const RootKeysInUse& in_use) {
+  const std::string path = file.path_in(data_dir);
+  std::error_code ec;
+  std::vector<std::string> known =
+      root_key_ids(std::filesystem::is_regular_file(path, ec) ? files::read_or_empty(path) : "");
+  for (std::string& id : in_use.in_memory.ids()) known.push_back(std::move(id));
+  std::vector<std::string> versions = read_kept_files(data_dir, file.name, Kept::replaced);
+  if (good) versions.push_back(*good);
+  pki::EncryptionKeys others;
+  for (const std::string& text : versions) {
+    const Result<pki::EncryptionKeys> keys = pki::EncryptionKeys::parse(text);
+    for (const std::string& id : root_key_ids(text)) {
+      if (std::ranges::count(known, id) == 0) others = others.with(keys.value().select(id).value());
     }
-    case root_keys:
-      return pki::EncryptionKeys::parse(text).has_value();
-    case digest:
-      return trim(text).size() == 64 &&
-             trim(text).find_first_not_of("0123456789abcdef") == text.npos;
-    case json:
-      return api::parse_json(text).has_value();
-    case lines:
-      return !text.empty() && std::ranges::all_of(text, [](unsigned char c) { return c < 0x7f; });
-    case kubeconfig:
-      return text.find("clusters") != text.npos && api::is_utf8(text);
   }
-  return false;
+  if (others.size() == 0) return {};
+  SKIFF_TRY(const std::string kept,
+            keep_text(data_dir, "pki/former-root-keys", others.to_text(), Kept::replaced));
+  report_change(data_dir, std::string(file.name),
+                "your root keys lack a generated one, which older snapshots may need", kept);
+  return {};
 }
 
-// For the formats whose form does not show it. A file without its last line break is complete.
-bool is_truncated(const ProtectedFile& file, std::string_view text, std::string_view good) {
-  return (file.format == lines || file.format == kubeconfig) && good.starts_with(text) &&
-         !text.ends_with('\n') && text.size() < good.size() && good[text.size()] != '\n';
-}
-
-bool has_intact_blocks(const ProtectedFile& file, std::string_view text, std::string_view good) {
-  if (decode_pem(text).size() < decode_pem(good).size()) return false;
-  if (!file.name.ends_with(".crt")) return pki::PublicKey::all_from_pem(text).has_value();
-  const auto all = pki::Certificate::all_from_pem(text);
-  // A cross-signed certificate can look self-signed.
-  return all && (file.name == "pki/ca-cross.crt" || std::ranges::all_of(*all, [](const auto& one) {
-                   return pki::check_undamaged(one).has_value();
-                 }));
-}
-
-// Whether somebody may have written the file after its copy. Copying a directory can reorder the
-// times, so this never decides alone.
-bool may_be_edited(const std::string& data_dir, const ProtectedFile& file) {
-  std::error_code no_file, no_copy;
-  const auto written =
-      std::filesystem::last_write_time(fmt::format("{}/{}", data_dir, file.name), no_file);
-  const auto copied = std::filesystem::last_write_time(copy_path(data_dir, file), no_copy);
-  return no_file || no_copy || written >= copied;
-}
-
-// Whether `text` is `good` with some bytes overwritten, rather than another version.
-bool is_overwritten(const std::string& data_dir, const ProtectedFile& file, std::string_view text,
-                    std::string_view good) {
-  constexpr int kMaxBytes = 32;  // two keys or signatures differ in more than forty characters
-  if (text.size() != good.size()) return false;
-  int bits = 0, bytes = 0;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    bits += std::popcount(static_cast<unsigned char>(text[i] ^ good[i]));
-    bytes += text[i] != good[i] ? 1 : 0;
-  }
-  if (file.format == pem) return bytes <= kMaxBytes || !has_intact_blocks(file, text, good);
-  if (file.format == root_keys || file.format == digest) return bytes <= kMaxBytes;
-  // A user, or release 0.1.0 after a rollback, may change a digit of an address by one bit.
-  const auto [now, before] = std::ranges::mismatch(text, good);
-  if (bits == 1 && !(is_digit(*now) && is_digit(*before))) return true;
-  return bytes <= kMaxBytes && !may_be_edited(data_dir, file);
-}
-
-bool is_expected(const std::string& data_dir, const ProtectedFile& file, std::string_view good) {
-  std::string_view others = file.belongs_with;
-  // Without it and the database, a directory starts a new cluster with the keys that it has.
-  if (file.name == "node.json" && good.find(R"("datastore":"")") == good.npos)
-    others = "state.db raft";
-  // Removing the whole directory resets an agent's identity.
-  if (file.name == "pki/node.crt" && !cmdutil::path_exists(data_dir + "/pki")) return false;
-  return std::ranges::any_of(split_nonempty(others, " "), [&](std::string_view name) {
-    return cmdutil::path_exists(fmt::format("{}/{}", data_dir, name));
-  });
-}
-
-// What is wrong with the file, or "". `found` is its content, or a loss.
-std::string_view damage_of(const std::string& data_dir, const ProtectedFile& file,
-                           const Result<std::string>& found, std::string_view good) {
-  if (!found && found.error().code != Code::not_found) return "could not be read";
-  if (!found) return is_expected(data_dir, file, good) ? "was missing" : "";
-  if (*found == good) return "";
-  if (is_truncated(file, *found, good) || !is_well_formed(file, *found))
-    return found->empty() ? "was empty" : "was malformed";
-  return is_overwritten(data_dir, file, *found, good) ? "had changed bits" : "";
-}
-
-struct FileInDirectory {
-  std::string data_dir;
-  const ProtectedFile& file;
-};
-
-std::optional<FileInDirectory> find_protected(const std::string& path) {
-  for (const ProtectedFile& file : kProtectedFiles) {
-    if (path.ends_with(fmt::format("/{}", file.name)))
-      return FileInDirectory{path.substr(0, path.size() - file.name.size() - 1), file};
-  }
-  return std::nullopt;
+// Earlier releases wrote records without a checksum.
+Result<void> add_missing_checksum(const std::string& data_dir, const ProtectedFile& file) {
+  const Result<std::string> text = files::read(file.path_in(data_dir));
+  if (!text || with_record_checksum(file, *text) == *text) return {};
+  return write_protected(file.path_in(data_dir), *text);
 }
 
 }  // namespace
 
-Result<void> write_protected(const std::string& path, std::string_view text) {
-  SKIFF_CHECK(files::write_private(path, text));
-  const auto listed = find_protected(path);
-  if (!listed) return {};
-  const std::string copy = copy_path(listed->data_dir, listed->file);
-  if (!cmdutil::path_exists(copy.substr(0, copy.rfind('/')))) return {};
-  if (const Result<std::string> old = read_copy(copy); old && *old == text) return {};
-  if (const Result<void> copied = write_copy(copy, text); !copied)
-    log::warn("scrubber", "failed to copy a file", {{"error", copied.error()}});
-  return {};
-}
-
-Result<std::string> read_protected(const std::string& path) {
-  Result<std::string> found = files::read(path);
-  const auto listed = find_protected(path);
-  if (!listed || (!found && !files::is_lost(found.error()))) return found;
-  Result<std::string> copy = read_copy(copy_path(listed->data_dir, listed->file));
-  return copy && !damage_of(listed->data_dir, listed->file, found, *copy).empty() ? copy : found;
-}
-
 ProtectedFiles::ProtectedFiles(Env env, std::string data_dir, bool own_root_keys)
     : env_(env), data_dir_(std::move(data_dir)), own_root_keys_(own_root_keys) {}
 
+void ProtectedFiles::follow_root_keys(std::function<RootKeysInUse()> in_use) {
+  root_keys_in_use_ = std::move(in_use);
+}
+
 bool ProtectedFiles::is_in_use(const ProtectedFile& file) const {
-  if (own_root_keys_ && file.name == kRootKeysFile) return false;
+  if (own_root_keys_ && file.format == root_keys) return false;
   // A copy would create `pki` again, and an agent would then restore the identity that was reset.
   if (file.format == kubeconfig && !cmdutil::path_exists(data_dir_ + "/pki")) return false;
   // A pipe or a link is the user's own arrangement, whose content must not be copied to this disk.
   struct stat status {};
-  return ::lstat(fmt::format("{}/{}", data_dir_, file.name).c_str(), &status) != 0 ||
-         S_ISREG(status.st_mode);
+  return ::lstat(file.path_in(data_dir_).c_str(), &status) != 0 || S_ISREG(status.st_mode);
 }
 
 std::string ProtectedFiles::stamp_of(const ProtectedFile& file) const {
   std::string out;
-  for (const auto& path :
-       {fmt::format("{}/{}", data_dir_, file.name), copy_path(data_dir_, file)}) {
+  for (const auto& path : {file.path_in(data_dir_), file.copy_in(data_dir_)}) {
     struct stat status {};
     out += ::lstat(path.c_str(), &status) != 0
                ? "-"
                : fmt::format("{:x}.{:x}.{:x}.{:x} ", status.st_ino, status.st_size,
-                             status.st_mtim.tv_sec, status.st_mtim.tv_nsec);
+                             status.st_ctim.tv_sec, status.st_ctim.tv_nsec);
   }
   return out;
 }
 
-void ProtectedFiles::forget(const ProtectedFile& file) {
-  const std::string copy = copy_path(data_dir_, file);
-  if (cmdutil::path_exists(copy)) ::unlink(copy.c_str());
-  known_[file.name].text.reset();
+// The user has moved the file's content off this disk. Its copy goes once the new source has the
+// same content, or has proved usable.
+void ProtectedFiles::release(const ProtectedFile& file) {
+  if (moment_ == Moment::start) return;
+  const ProvedVersion proved(data_dir_, file);
+  const std::string path = file.path_in(data_dir_);
+  const std::optional<std::string> good = proved.read();
+  std::error_code ec;
+  const bool is_moved =
+      good && std::filesystem::is_regular_file(path, ec) && files::read_or_empty(path) == *good;
+  const bool has_root_keys = file.format == root_keys && moment_ == Moment::started &&
+                             (own_root_keys_ || has_needed_root_keys(path));
+  if (has_root_keys) {
+    // An agent's keys protect only a cache.
+    if (root_keys_in_use_ && !keep_unsupplied_root_keys(data_dir_, file, good, root_keys_)) return;
+    proved.erase();
+    discard_kept_files(data_dir_, file.name);
+  } else if (is_moved) {
+    proved.erase();
+  } else if (moment_ == Moment::started && file.format != root_keys) {
+    (void)proved.retire();  // otherwise, the copy stays
+  }
+}
+
+bool ProtectedFiles::has_needed_root_keys(const std::string& path) const {
+  std::error_code ec;
+  return root_keys_in_use_ && std::filesystem::is_regular_file(path, ec) &&
+         !missing_root_key(files::read_or_empty(path), root_keys_.needed);
+}
+
+// Adds to `good` the root keys in use that it lacks.
+std::optional<std::string> ProtectedFiles::damage_of(const ProtectedFile& file,
+                                                     const Result<std::string>& found,
+                                                     std::string& good) const {
+  std::optional<std::string> damage = find_loss_or_damage(data_dir_, file, found, good);
+  if (file.format != root_keys) return damage;
+  std::vector<std::string> needed = root_keys_in_use_ ? root_keys_.needed : root_key_ids(good);
+  for (const std::string& id : needed) {
+    const auto key = root_keys_.in_memory.select(id);
+    if (key && missing_root_key(good, {id})) good = key->to_text() + good;
+  }
+  // A server may have yet to fetch the next root key.
+  std::erase_if(needed,
+                [&](const std::string& id) { return missing_root_key(good, {id}).has_value(); });
+  if (damage || !found) return damage;
+  const std::optional<std::string> missing = missing_root_key(*found, needed);
+  if (!missing) return std::nullopt;
+  return fmt::format("had lost the root key {}, which is in use", *missing);
 }
 
 Result<void> ProtectedFiles::restore(const ProtectedFile& file, std::string_view damage,
                                      const std::string& text, std::string_view source) {
-  const std::string name(file.name), path = data_dir_ + "/" + name;
-  const std::string kept = keep_damaged_file(data_dir_, path, name);
+  const std::string name(file.name), path = file.path_in(data_dir_);
   // Its owner may have written it since it was read.
   if (stamp_of(file) != known_[file.name].stamp) return {};
-  const bool is_public = name.ends_with(".crt") || file.format == digest;
-  SKIFF_CHECK(is_public ? files::write_public(path, text) : files::write_private(path, text));
+  const Result<std::string> before = files::read(path);
+  const std::string kept = keep_damaged_file(data_dir_, path, name);
+  // Root keys that are not in use here may be the only ones of another database or snapshot.
+  if (kept.empty() && file.format == root_keys && before && !root_key_ids(*before).empty())
+    return unavailable("failed to keep " + path + " before restoring it");
+  if (before && *before != files::read_or_empty(path)) return {};  // or while it was kept
+  SKIFF_CHECK(write_listed_file(data_dir_, file, text));
   report_repair(data_dir_, name,
                 fmt::format("{} {}; skiff restored it from {}{}", name, damage, source, kept));
   return {};
 }
 
+Result<bool> ProtectedFiles::follow_change(const ProtectedFile& file, const std::string& text,
+                                           const std::string& good) {
+  if (works_as_before(file, text, good)) return true;
+  // Only the store can tell whether a root key is in use.
+  if (file.format == root_keys && moment_ == Moment::start) return false;
+  std::optional<Change>& change = known_[file.name].change;
+  const bool is_new = !change || change->text != text;
+  if (is_new) {
+    const std::string name(file.name);
+    SKIFF_TRY(const std::string kept, keep_text(data_dir_, name, good, Kept::replaced));
+    change = {text, kept};
+    if (!is_derived(file))
+      report_change(data_dir_, name, name + " was edited or replaced", kept);
+  }
+  if (file.format == root_keys) return true;  // it has those in use
+  // A start has tried only what was there when it began, and uses no kubeconfig.
+  return moment_ == Moment::started && !is_new && file.format != kubeconfig &&
+         is_proved_by_start(data_dir_, file);
+}
+
 Result<bool> ProtectedFiles::examine(const ProtectedFile& file, bool repair) {
-  Known& known = known_[file.name];
-  known.stamp = stamp_of(file);
-  const std::string name(file.name), path = data_dir_ + "/" + name;
-  const std::string second = copy_path(data_dir_, file);
   if (!is_in_use(file)) {
-    if (moment_ != Moment::start) forget(file);  // what takes its place has proved usable
+    known_[file.name].stamp = stamp_of(file);
+    release(file);
     return false;
   }
-  const Result<std::string> found = files::read_uncached(path);
-  const Result<std::string> copy = read_copy(second);
+  const ProvedVersion proved(data_dir_, file);
+  Known& known = known_[file.name];
+  known.stamp = stamp_of(file);
+  const std::string name(file.name);
+  const Result<std::string> found = files::read_uncached(file.path_in(data_dir_));
+  const Result<std::string> copy = read_copy(file.copy_in(data_dir_));
   if (!found && !files::is_lost(found.error())) return found.error();
   if (!copy && copy.error().code != Code::invalid && !files::is_lost(copy.error()))
     return copy.error();
-  if (copy) known.text = *copy;
-  const std::string_view damage = known.text ? damage_of(data_dir_, file, found, *known.text) : "";
+  std::optional<std::string>& good = proved.in_memory();
+  if (moment_ == Moment::start) good.reset();
+  if (!good && copy) good = *copy;
+  const std::optional<std::string> damage = good ? damage_of(file, found, *good) : std::nullopt;
   const bool is_renewed = !found && found.error().code == Code::not_found &&
                           file.if_missing == renew && moment_ != Moment::running;
-  if (!damage.empty() && !is_renewed) {
-    if (repair) SKIFF_CHECK(restore(file, damage, *known.text, copy ? "its copy" : "memory"));
+  if (damage && !is_renewed) {
+    const char* source = copy && *copy == *good ? "its copy" : "memory";
+    if (repair) SKIFF_CHECK(restore(file, *damage, *good, source));
     return !repair;
   }
   if (!found) {
-    if (!damage.empty() && moment_ == Moment::stop) return false;  // the start reports it
-    if (!damage.empty()) report_repair(data_dir_, name, name + " was missing; skiff renews it");
-    forget(file);
+    if (damage && moment_ == Moment::stop) return false;  // the start reports it
+    if (damage) report_repair(data_dir_, name, name + " was missing; skiff renews it");
+    SKIFF_CHECK(proved.retire());
     return false;
   }
   if (!copy && copy.error().code != Code::not_found) {
     if (!repair) return true;
-    const std::string kept = keep_damaged_file(data_dir_, second, name + "-copy");
-    if (::unlink(second.c_str()) != 0) return errno_error(errno, "failed to remove " + second);
-    report_repair(data_dir_, name,
-                  "the copy of " + name + " was damaged; skiff replaces it" + kept);
+    SKIFF_CHECK(discard_damaged_copy(data_dir_, file));
   }
-  // At a start, the file has yet to prove usable.
-  if (moment_ != Moment::start && (!copy || *copy != *found)) {
-    if (copy) log::info("scrubber", "a file has changed; replacing its copy", {{"file", name}});
-    known.text = *found;
-    SKIFF_CHECK(write_copy(second, *found));
-    // Its owner may have written both meanwhile.
-    if (const auto now = files::read(path); !now || *now != *found) forget(file);
+  const bool was_copy = good && copy && *copy == *good;
+  if (good && *found != *good) {
+    SKIFF_TRY(const bool works, follow_change(file, *found, *good));
+    if (works) good = *found;
   }
+  if (good == *found) known.change.reset();
+  if (moment_ == Moment::start) return false;
+  if (!good && !find_damage(data_dir_, file, *found, "")) good = *found;
+  if (!good || (copy && *copy == *good)) return false;
+  // Somebody has put another copy there, as with a backup of the whole directory.
+  if (copy && !was_copy && !works_as_before(file, *good, *copy))
+    SKIFF_CHECK(keep_text(data_dir_, name, *copy, Kept::replaced));
+  SKIFF_CHECK(write_copy(file.copy_in(data_dir_), *good));
   return false;
 }
 
 void ProtectedFiles::repair_at_start() {
-  for (const ProtectedFile& file : kProtectedFiles) {
+  for (const ProtectedFile& file : protected_table()) {
     if (const Result<bool> done = examine(file, true); !done)
       log::error("scrubber", "failed to check or repair a file", {{"error", done.error()}});
   }
-  known_.clear();
-  moment_ = Moment::running;
 }
 
-void ProtectedFiles::copy_irreplaceable() {
-  for (const ProtectedFile& file : kProtectedFiles) {
-    if (file.if_missing == renew && !cmdutil::path_exists(copy_path(data_dir_, file))) {
-      const auto text = is_in_use(file) ? files::read(fmt::format("{}/{}", data_dir_, file.name))
+Result<void> ProtectedFiles::explain(Result<void> started) const {
+  if (started || moment_ != Moment::start) return started;
+  Error error = started.error();
+  for (const ProtectedFile& file : protected_table()) {
+    const auto known = known_.find(file.name);
+    if (known == known_.end() || !known->second.change) continue;
+    if (is_derived(file) && file.format != kubeconfig) continue;
+    error.message += fmt::format("; the last {} that worked is kept as {}", file.name,
+                                 known->second.change->kept);
+  }
+  return error;
+}
+
+void ProtectedFiles::adopt_after_start() {
+  moment_ = Moment::started;
+  if (root_keys_in_use_) root_keys_ = root_keys_in_use_();
+  for (const ProtectedFile& file : protected_table()) {
+    if (file.if_missing == renew && !cmdutil::path_exists(file.copy_in(data_dir_))) {
+      const ProvedVersion proved(data_dir_, file);
+      const auto text = is_in_use(file) ? files::read(file.path_in(data_dir_))
                                         : Error{Code::not_found, "not in use"};
-      if (text) known_[file.name].text = *text;
+      if (text && !proved.in_memory()) proved.in_memory() = *text;
       continue;
     }
-    if (const Result<bool> done = examine(file, false); !done)
-      log::warn("scrubber", "failed to copy a file", {{"error", done.error()}});
+    const Result<bool> damaged = examine(file, file.format == root_keys);
+    Result<void> done = damaged ? Result<void>() : damaged.error();
+    if (damaged && !*damaged && file.format == record && !known_[file.name].change &&
+        is_in_use(file))
+      done = add_missing_checksum(data_dir_, file);
+    if (!done) log::warn("scrubber", "failed to copy a file", {{"error", done.error()}});
   }
+  moment_ = Moment::running;
 }
 
 Result<void> ProtectedFiles::check_all(bool changed_only) {
   Result<void> outcome;
-  for (const ProtectedFile& file : kProtectedFiles) {
+  for (const ProtectedFile& file : protected_table()) {
     Known& known = known_[file.name];
     if (changed_only && known.stamp == stamp_of(file)) continue;
     const Result<bool> damaged = examine(file, false);
@@ -372,7 +307,7 @@ Result<void> ProtectedFiles::check_all(bool changed_only) {
 
 Result<void> ProtectedFiles::repair_all() {
   Result<void> outcome;
-  for (const ProtectedFile& file : kProtectedFiles) {
+  for (const ProtectedFile& file : protected_table()) {
     Known& known = known_[file.name];
     if (!known.damaged) continue;
     // A file that is still changing is left to the next check.
@@ -385,6 +320,7 @@ Result<void> ProtectedFiles::repair_all() {
 
 Task<Result<void>> ProtectedFiles::check(Moment moment) {
   moment_ = moment;
+  if (root_keys_in_use_) root_keys_ = root_keys_in_use_();
   const bool is_full = moment == Moment::stop || env_.clock->now() >= next_full_check_;
   if (is_full) next_full_check_ = env_.clock->now() + kFullCheckInterval;
   const Result<void> checked = co_await env_.blocking->run([&] { return check_all(!is_full); });

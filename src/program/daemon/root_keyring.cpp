@@ -49,6 +49,7 @@ Result<RootKeyring> RootKeyring::open(const std::string& data_dir, const std::st
   } else {
     out.source_ = Source::generated;
     out.location_ = data_dir + "/pki/encryption.keys";
+    out.proved_keys_ = read_proved_root_keys(data_dir);
   }
   SKIFF_TRY(pki::EncryptionKeys keys, out.read_root_keys());
   out.set_root_keys(std::move(keys));

@@ -4,7 +4,9 @@
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -16,11 +18,37 @@ constexpr Duration kMaxRepairDelay = 1h;
 constexpr Duration kReportLifetime = 7 * 24h;
 constexpr std::size_t kMaxReports = 40;
 
-std::string reports_path(const std::string& data_dir) { return data_dir + "/damaged/repairs.json"; }
+// Changes have a file of their own, because release 0.2.0 would blame the disk for them.
+constexpr std::string_view kRepairsFile = "/damaged/repairs.json";
+constexpr std::string_view kChangesFile = "/damaged/changes.json";
+
+std::vector<RepairReport> read_reports(const std::string& data_dir) {
+  std::vector<RepairReport> out;
+  for (const std::string_view file : {kRepairsFile, kChangesFile}) {
+    const auto stored = api::read_record<std::vector<RepairReport>>(data_dir + std::string(file));
+    if (stored) out.insert(out.end(), stored->begin(), stored->end());
+    if (!stored && stored.error().code != Code::not_found)
+      log::warn("scrubber", "failed to read the earlier reports", {{"error", stored.error()}});
+  }
+  return out;
+}
+
+Result<void> write_reports(const std::string& data_dir, const std::vector<RepairReport>& reports) {
+  for (const std::string_view file : {kRepairsFile, kChangesFile}) {
+    std::vector<RepairReport> part = reports;
+    std::erase_if(part, [&](const RepairReport& r) {
+      return file != (r.kept ? kChangesFile : kRepairsFile);
+    });
+    const std::string path = data_dir + std::string(file);
+    if (!part.empty() || cmdutil::path_exists(path))
+      SKIFF_CHECK(files::write_private(path, api::record_json(part) + "\n"));
+  }
+  return {};
+}
 
 // What report_repair() has reported and no Scrubber has taken yet, by data directory.
 struct PendingReports {
-  ThreadMutex file_mutex;  // held while repairs.json is written
+  ThreadMutex file_mutex;  // held while the reports are written
   ThreadMutex mutex;
   std::map<std::string, std::vector<RepairReport>> reports SKIFF_GUARDED_BY(mutex);
 };
@@ -31,7 +59,10 @@ PendingReports& pending_reports() {
 }
 
 void append_report(std::vector<RepairReport>& reports, RepairReport report) {
-  if (reports.size() >= kMaxReports) reports.erase(reports.begin());
+  // Each start notices a change again until it has worked.
+  std::erase_if(reports, [&](const RepairReport& r) { return r.kept && r.kept == report.kept; });
+  if (reports.size() >= kMaxReports)
+    reports.erase(std::ranges::min_element(reports, {}, &RepairReport::time));
   reports.push_back(std::move(report));
 }
 
@@ -40,23 +71,31 @@ void log_repair(const std::string& file, const std::string& what) {
              {{"file", file}, {"repair", what}});
 }
 
-}  // namespace
-
-void report_repair(const std::string& data_dir, std::string file, std::string what) {
-  log_repair(file, what);
-  const RepairReport report{format_time(RealClock().wall()), std::move(file), std::move(what)};
+void store_report(const std::string& data_dir, const RepairReport& report) {
   PendingReports& pending = pending_reports();
   {
     const ThreadLock lock(pending.file_mutex);
-    auto stored = api::read_record<std::vector<RepairReport>>(reports_path(data_dir));
-    if (!stored) stored = std::vector<RepairReport>();
-    append_report(*stored, report);
-    const auto saved =
-        files::write_private(reports_path(data_dir), api::record_json(*stored) + "\n");
+    std::vector<RepairReport> stored = read_reports(data_dir);
+    append_report(stored, report);
+    const Result<void> saved = write_reports(data_dir, stored);
     if (!saved) log::warn("scrubber", "failed to record a repair", {{"error", saved.error()}});
   }
   const ThreadLock lock(pending.mutex);
   append_report(pending.reports[data_dir], report);
+}
+
+}  // namespace
+
+void report_repair(const std::string& data_dir, std::string file, std::string what) {
+  log_repair(file, what);
+  store_report(data_dir, {format_time(RealClock().wall()), std::move(file), std::move(what)});
+}
+
+void report_change(const std::string& data_dir, std::string file, std::string what,
+                   std::string kept) {
+  log::warn("scrubber", what, {{"kept", kept}});
+  store_report(data_dir, {format_time(RealClock().wall()), std::move(file), std::move(what),
+                          std::move(kept)});
 }
 
 Scrubber::Scrubber(Env env, const NodeOptions& node, Feature::Role role, Supervision& supervision)
@@ -76,10 +115,7 @@ metrics::Counter& Scrubber::repair_counter(const std::string& file) const {
 }
 
 void Scrubber::load_reports() {
-  auto stored = api::read_record<std::vector<RepairReport>>(reports_path(node_.data_dir));
-  if (!stored && stored.error().code != Code::not_found)
-    log::warn("scrubber", "failed to read the earlier repairs", {{"error", stored.error()}});
-  if (stored) reports_ = std::move(*stored);
+  reports_ = read_reports(node_.data_dir);
   for (RepairReport& report : reports_) {
     const auto time = parse_clamped_time(report.time);
     const Duration age = time && report.announced ? env_.clock->wall() - *time : Duration::zero();
@@ -105,8 +141,8 @@ void Scrubber::collect_reports() {
 
 void Scrubber::report(std::string file, std::string what) {
   log_repair(file, what);
-  append_report(reports_, {format_time(env_.clock->wall()), std::move(file), std::move(what), false,
-                           env_.clock->now() + kReportLifetime});
+  append_report(reports_, {format_time(env_.clock->wall()), std::move(file), std::move(what),
+                           std::nullopt, false, env_.clock->now() + kReportLifetime});
   reports_saved_ = false;
 }
 
@@ -114,17 +150,31 @@ void Scrubber::announce_reports() {
   for (RepairReport& report : reports_) {
     if (std::exchange(report.announced, true)) continue;
     reports_saved_ = false;
+    if (report.kept) continue;
     repair_counter(report.file).add();
     supervision_.warn_about_node("DataRepaired", report.what + "; the disk may be failing");
   }
 }
 
+Task<void> Scrubber::drop_dismissed_reports() {
+  std::vector<std::string> gone;
+  for (const RepairReport& report : reports_) {
+    if (report.kept && env_.clock->now() < report.shown_until) gone.push_back(*report.kept);
+  }
+  if (gone.empty()) co_return;
+  co_await env_.blocking->run([&] {
+    return std::erase_if(gone, [](const std::string& path) { return cmdutil::path_exists(path); });
+  });
+  const auto is_gone = [&](const RepairReport& r) { return r.kept && contains(gone, *r.kept); };
+  if (std::erase_if(reports_, is_gone) > 0) reports_saved_ = false;
+}
+
 Task<void> Scrubber::save_reports() {
   if (reports_saved_) co_return;
-  const std::string text = api::record_json(reports_) + "\n";
+  const std::vector<RepairReport> reports = reports_;
   const Result<void> saved = co_await env_.blocking->run([&] {
     const ThreadLock lock(pending_reports().file_mutex);
-    return files::write_private(reports_path(node_.data_dir), text);
+    return write_reports(node_.data_dir, reports);
   });
   reports_saved_ = true;  // a failing disk is not retried: the log has the report too
   if (!saved) log::warn("scrubber", "failed to record a repair", {{"error", saved.error()}});
@@ -166,6 +216,7 @@ Task<void> Scrubber::scrub(bool slow_rows) {
     if (!slow_rows) {
       collect_reports();
       announce_reports();
+      co_await drop_dismissed_reports();
       co_await save_reports();
     }
     co_await env_.clock->sleep_for(kScrubberTick);
@@ -201,14 +252,21 @@ Task<void> Scrubber::finish() {
 void Scrubber::append_warnings(cmdutil::StatusWarnings& warnings) const {
   const std::string suspect = "the disk that holds " + node_.data_dir + " may be failing";
   const bool is_server = role_ == Feature::Role::server;
+  const std::string node = is_server ? "server " + node_.node_name + ": " : "";
   for (const RepairReport& report : reports_) {
     if (env_.clock->now() >= report.shown_until) continue;
+    if (report.kept) {
+      warnings.push_back({fmt::format("{}{} (noticed at {})", node, report.what, report.time),
+                          fmt::format("the previous version is kept as {}; if you do not need it, "
+                                      "remove it to end this warning",
+                                      *report.kept)});
+      continue;
+    }
     warnings.push_back(
         {fmt::format("{} repaired {} at {}: {}", is_server ? "server " + node_.node_name : "skiff",
                      report.file, report.time, report.what),
          suspect + (is_server ? ": take a snapshot, and " : ": ") + "check or replace the disk"});
   }
-  const std::string node = is_server ? "server " + node_.node_name + ": " : "";
   for (const Entry& entry : entries_) {
     if (entry.file.is_damaged()) {
       const std::string& failure = entry.repair_failure;

@@ -1,7 +1,7 @@
 #include "skiff/program/membership/ca_renewal.hpp"
 
-#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/pki/renewal.hpp"
+#include "skiff/program/daemon/protected_files.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
 
 namespace skiff::membership {
@@ -29,7 +29,7 @@ std::optional<std::string> renew_ca_if_due(const Env& env, const pki::KeyPair& p
   const std::string text = renewed.to_pem() + original.value().to_pem();
   log::info("membership", "renewed a CA certificate",
             {{"path", path}, {"expires", format_time(renewed.not_after())}});
-  if (const Result<void> saved = files::write_public(path, text); !saved) {
+  if (const Result<void> saved = daemon::write_protected(path, text); !saved) {
     log::error("membership", "failed to save the renewed CA certificate; using it from memory",
                {{"error", saved.error()}});
   }

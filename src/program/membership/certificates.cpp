@@ -1,7 +1,6 @@
 #include "skiff/program/membership/certificates.hpp"
 
 #include <algorithm>
-#include <filesystem>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -10,6 +9,8 @@
 #include "skiff/lib/pki/integrity.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/lib/pki/renewal.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/protected_files.hpp"
 #include "skiff/program/membership/ca_renewal.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
 
@@ -68,10 +69,27 @@ Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env,
   if (stored) return stored;
   log::warn("membership", "replacing the unusable front proxy CA", {{"error", stored.error()}});
   for (const char* name : {"/front-proxy-ca.crt", "/front-proxy-ca.key"}) {
-    std::error_code ec;
-    std::filesystem::remove(directory + name, ec);
+    SKIFF_CHECK(daemon::remove_protected(directory + name, stored.error()));
   }
   return load();
+}
+
+// A pair that fails does not stop the others; the first error is returned.
+Result<void> save_issued(const std::string& directory,
+                         const std::map<std::string, KeyPair>& issued) {
+  Result<void> outcome;
+  std::map<std::string, KeyPair> first;  // these replace nothing, and share their disk flushes
+  for (const auto& [name, pair] : issued) {
+    const std::string path = directory + "/" + name;
+    if (!cmdutil::path_exists(path + ".crt") && !cmdutil::path_exists(path + ".key")) {
+      first.emplace(name, pair);
+    } else if (const Result<void> saved = daemon::write_protected_pair(directory, name, pair);
+               outcome && !saved) {
+      outcome = saved;
+    }
+  }
+  const Result<void> saved = pki::save_replaceable_key_pairs(directory, first);
+  return outcome ? saved : outcome;
 }
 
 LeafOptions client_leaf(std::string name, std::vector<std::string> organizations) {
@@ -165,7 +183,7 @@ Result<Identity> identity_from(const std::shared_ptr<const ClusterPki>& cluster,
   SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet, issued));
   // On a full or read-only disk, the certificates are used from memory and reissued at the next
   // start.
-  if (const Result<void> saved = pki::save_replaceable_key_pairs(directory, issued); !saved) {
+  if (const Result<void> saved = save_issued(directory, issued); !saved) {
     log::error("membership", "failed to save a certificate", {{"error", saved.error()}});
   }
   out.renew_at = WallTime::max();

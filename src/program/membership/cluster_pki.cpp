@@ -8,6 +8,7 @@
 #include "skiff/lib/pki/integrity.hpp"
 #include "skiff/lib/pki/renewal.hpp"
 #include "skiff/lib/pki/trust_store.hpp"
+#include "skiff/program/daemon/protected_files.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -166,7 +167,7 @@ api::Value export_trust_files(const ClusterPki& cluster) {
 Result<void> import_trust_files(const std::string& pki_directory, const api::Value& contents) {
   for (const char* name : kOptionalPkiFiles) {
     const auto& text = contents[name].as_string();
-    if (!text.empty()) SKIFF_CHECK(files::write_private(pki_directory + "/" + name, text));
+    if (!text.empty()) SKIFF_CHECK(daemon::write_protected(pki_directory + "/" + name, text));
   }
   return {};
 }

@@ -58,7 +58,8 @@ class Encryption::StoreEncryptor final : public store::DataKeyEncryptor {
     SKIFF_TRY(const KeyRecord record, KeyRecord::parse(json));
     // A record has all keys of its earlier versions, so those need no root key once it is loaded.
     if (!known_->load()->contains(record.data_key)) {
-      SKIFF_TRY(const auto keys, record.unwrap(encryption_.root_keys(), encryption_.origin()));
+      SKIFF_TRY(const auto keys,
+                record.unwrap(encryption_.decryption_keys(), encryption_.origin()));
       known_->store(std::make_shared<const pki::EncryptionKeys>(known_->load()->with(keys)));
     }
     auto out = std::make_shared<StoreEncryptor>(encryption_);

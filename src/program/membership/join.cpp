@@ -4,6 +4,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/pki/renewal.hpp"
+#include "skiff/program/daemon/protected_files.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/credentials.hpp"
@@ -58,9 +59,9 @@ Result<void> save_keys(const std::string& data_dir, const JoinResponse& response
     SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
     SKIFF_CHECK(encryption.add_root_keys(keys));
   }
-  SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
+  SKIFF_CHECK(daemon::write_protected(directory + "/service-account.key", account_key));
   SKIFF_CHECK(import_trust_files(directory, response.files));
-  return pki::save_key_pair(directory, "ca", ca);
+  return daemon::write_protected_pair(directory, "ca", ca);
 }
 
 }  // namespace

@@ -43,6 +43,14 @@ Result<void> check_key_files(const std::string& data_dir) {
   return {};
 }
 
+std::vector<std::string> needed_root_keys(const store::Store& store) {
+  std::vector<std::string> out;
+  if (const Result<KeyRecord> record = KeyRecord::read(store)) {
+    for (const auto& [id, data_keys] : record->wrapped) out.push_back(id);
+  }
+  return out;
+}
+
 Task<Result<void>> compare_key_files(IsolatedCalls& reads, const std::string& data_dir,
                                      const Identity& identity, const Encryption& encryption,
                                      const store::Store& store) {

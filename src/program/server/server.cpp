@@ -1,6 +1,5 @@
 #include "skiff/program/server/server.hpp"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <boost/asio/signal_set.hpp>
@@ -10,6 +9,7 @@
 #include "connection_threads.hpp"
 #include "datastore_scrubbing.hpp"
 #include "failover_client.hpp"
+#include "kubeconfigs.hpp"
 #include "leader.hpp"
 #include "served_api.hpp"
 #include "skiff/api/client/strand_client.hpp"
@@ -43,6 +43,7 @@
 #include "skiff/program/membership/ca_renewal.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_version.hpp"
+#include "skiff/program/membership/key_files.hpp"
 #include "skiff/program/membership/kubernetes_release.hpp"
 #include "skiff/program/server/options.hpp"
 #include "skiff/storage/store/format.hpp"
@@ -137,7 +138,7 @@ class Server {
   }
 
   Task<void> run(int* exit_code) {
-    const Result<void> started = co_await start();
+    const Result<void> started = protected_files_.explain(co_await start());
     const bool interrupted = stop_requested_ && !started && started.error().code == Code::canceled;
     if (!interrupted) daemon::report_start(node_.data_dir, started);
     if (!started && datastore_.lacks_only_database() && has_static_pods(options_)) {
@@ -192,6 +193,10 @@ class Server {
     SKIFF_CO_TRY(data_lock_, co_await daemon::lock_data_dir(env_.clock, node_.data_dir));
     agent::reclaim_port(node_.data_dir, node_.bind_address, node_.https_port);
     daemon::free_space_if_full(node_.data_dir, kubelet::remove_rotated_logs);
+    protected_files_.follow_root_keys([this] {
+      return daemon::RootKeysInUse{membership::needed_root_keys(*datastore_.store),
+                                   datastore_.encryption->root_keys()};
+    });
     protected_files_.repair_at_start();
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
@@ -224,13 +229,19 @@ class Server {
     handle_signals(api);
     api.server.set_ready();
     SKIFF_CO_CHECK(write_startup_files());
-    if (datastore_.has_database() || options_.membership.uses_etcd()) {
-      protected_files_.copy_irreplaceable();
-      scrubber_->add(protected_files_.row());
-    }
+    if (datastore_.has_database() || options_.membership.uses_etcd()) protect_files();
     const Result<void> started = co_await start_components(api);
     exits_.defer([api] { api.server.set_ready(false); });
     co_return started;
+  }
+
+  void protect_files() {
+    protected_files_.adopt_after_start();
+    scrubber_->add(protected_files_.row());
+    if (options_.membership.encryption.has_own_keys()) return;
+    // The file may have been restored just now. A key of the replaced one must not come into use.
+    const auto keys = datastore_.encryption->read_root_keys();
+    if (keys && keys->size() > 0) datastore_.encryption->set_root_keys(*keys);
   }
 
   // A full disk must not prevent the start, because only a running kubelet can free space.
@@ -250,22 +261,7 @@ class Server {
     const std::string text =
         joining::make_kubeconfig(datastore_.identity.published_ca_pem, "skiff-admin",
                                  datastore_.identity.admin, node_.local_url());
-    const std::string& copy = options_.write_kubeconfig;
-    // Removing --write-kubeconfig-mode must end the access of other users.
-    const auto shared = files::read(cmdutil::kHardenedKubeconfig),
-               own = files::read(node_.kubeconfig());
-    if (shared && own && *shared == *own &&
-        (copy != cmdutil::kHardenedKubeconfig || *own != text) &&
-        ::unlink(cmdutil::kHardenedKubeconfig) != 0)
-      return errno_error(errno, fmt::format("failed to remove {}", cmdutil::kHardenedKubeconfig));
-    SKIFF_CHECK(daemon::write_protected(node_.kubeconfig(), text));
-    if (copy.empty()) return {};
-    SKIFF_CHECK(cmdutil::export_kubeconfig(copy, text));
-    const auto group = options_.kubeconfig_group;
-    if ((group && ::chown(copy.c_str(), static_cast<uid_t>(-1), *group) != 0) ||
-        ::chmod(copy.c_str(), options_.kubeconfig_mode.value_or(0600)) != 0)
-      return errno_error(errno, "failed to set the group and mode of " + copy);
-    return {};
+    return server::write_kubeconfigs(options_, text);
   }
 
   Task<Result<void>> start_components(ServedApi api) {

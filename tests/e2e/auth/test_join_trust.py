@@ -108,7 +108,8 @@ def start(agent, *flags):
 
 
 def check_settings_and_time(agent, server):
-    assert json.loads(text_of(agent.data / "agent.json")) == server.api.expect(200, "GET", "/skiff/v1/ca")["settings"]
+    settings = json.loads(text_of(agent.data / "agent.json"))
+    assert settings.pop("checksum") and settings == server.api.expect(200, "GET", "/skiff/v1/ca")["settings"]
     assert "clock skew" not in agent.log(), "the agent changed its clock"
 
 

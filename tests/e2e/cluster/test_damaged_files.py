@@ -102,6 +102,19 @@ def remove(path, rng, marker=b""):
 FAULTS = [flip, garble, zero, erase, empty, remove]
 
 
+def marker_of(row, name):
+    """Where changed text is evidence. Elsewhere in these files, such as in a comment, it may be an edit."""
+    if row == "images/checksums/*":
+        return b"[0-9a-f]{8}\n"
+    if name == "kubeconfig":
+        return b"(?<=client-key-data: .{80})"
+    if name == "pki/encryption.keys":
+        return b"(?m)^[^#]"
+    if name == "pki/cluster-id":
+        return b"^"
+    return b"(?<=-----\n.{24})" if row.startswith("pki/") else b""
+
+
 def reports(node):
     return json.loads(text_of(node.data / "damaged/repairs.json") or "[]")
 
@@ -123,6 +136,8 @@ class Round:
         """Those that the table promises to notice."""
         if row == "pki/ca-*.crt":
             return FAULTS[:4]
+        if name in ("servers", "pod-range"):  # other text may be an edit
+            return [zero, erase, empty]
         if row.startswith("kubelet/") and not self.running:  # otherwise it looks like a power cut
             return [flip, erase]
         unnoticed = row in ("copies/*", "offline/*") or row.startswith("kubelet/") or name.endswith(".copy")
@@ -158,7 +173,7 @@ class Round:
                 self.has_removed |= fault is remove
             # A running agent rewrites some responses of its own accord.
             for each in names if row == "offline/*" and self.running else [name]:
-                self.inject(fault, self.node.data / each, b"[0-9a-f]{8}\n" if row == "images/checksums/*" else b"")
+                self.inject(fault, self.node.data / each, marker_of(row, name))
         return self
 
     def damage_datastore(self, row):

@@ -32,9 +32,8 @@ Result<std::string> make_damaged_directory(const std::string& data_dir);
 // Moves the files of the database, which must not be open, to that directory, and returns it.
 Result<std::string> archive_damaged_database(const std::string& data_dir);
 
-// Links a small file that is about to be replaced as DATA_DIR/damaged/files/NAME.N, with N as
-// above, or a secret one in pki/.damaged. Returns the end of a report that says so, or "" if that
-// is not possible.
+// Calls keep_file() for a small file that is about to be replaced. Returns the end of a report that
+// says so, or "" if that is not possible.
 std::string keep_damaged_file(const std::string& data_dir, const std::string& path,
                               std::string name);
 

@@ -34,6 +34,9 @@ class RootKeyring {
   // The keys in memory.
   pki::EncryptionKeys root_keys() const { return *root_keys_->load(); }
   void set_root_keys(pki::EncryptionKeys keys) const;
+  // Those, followed by the generated keys that had last worked when this was opened. A start needs
+  // them if somebody has replaced the file. They never encrypt.
+  pki::EncryptionKeys decryption_keys() const { return proved_keys_.with(root_keys()); }
   // The keys that the next start would have. Blocks.
   Result<pki::EncryptionKeys> read_root_keys() const;
   // Puts `keys` first in the file of generated keys, durably, and in memory. Blocks.
@@ -44,6 +47,7 @@ class RootKeyring {
  private:
   Source source_ = Source::file;
   std::string location_;  // a file or a command
+  pki::EncryptionKeys proved_keys_;
   std::shared_ptr<SharedKeys> root_keys_ = std::make_shared<SharedKeys>();
 };
 

@@ -38,6 +38,8 @@ struct ScrubbedFile {
 // An entry of DATA_DIR/damaged/repairs.json, with which a report outlasts a restart.
 struct RepairReport {
   std::string time, file, what;
+  // Set unless it is a repair: the path of the version that a change has replaced.
+  std::optional<std::string> kept = {};
   bool announced = false;   // as an Event and in the metric
   TimePoint shown_until{};  // not stored
 
@@ -45,6 +47,7 @@ struct RepairReport {
     f("time", time);
     f("file", file);
     f("what", what);
+    f("kept", kept);
     f("announced", announced);
   }
 };
@@ -53,6 +56,11 @@ struct RepairReport {
 // report is stored at once, so it outlasts a failed start. `file` and `what` are as in
 // ScrubbedFile. Call with the data directory locked, on any thread. Blocks.
 void report_repair(const std::string& data_dir, std::string file, std::string what);
+
+// The same for a change that the disk has not caused. It has no Event and no metric, and `skiff
+// status` shows it only while the file `kept` exists, which holds the replaced version.
+void report_change(const std::string& data_dir, std::string file, std::string what,
+                   std::string kept);
 
 class Scrubber {
  public:
@@ -83,6 +91,7 @@ class Scrubber {
   void load_reports();
   void collect_reports();
   void announce_reports();
+  Task<void> drop_dismissed_reports();
   Task<void> save_reports();
   metrics::Counter& repair_counter(const std::string& file) const;
   Task<void> scrub(bool slow_rows);

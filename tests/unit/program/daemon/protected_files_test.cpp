@@ -9,6 +9,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/pki/encryption.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/program/daemon/kept_files.hpp"
 #include "skiff/program/daemon/scrubber.hpp"
 #include "support/fixture.hpp"
 
@@ -16,10 +17,10 @@ namespace skiff::daemon::protected_files_test {
 
 struct Node {
   Node() {
-    for (const char* name :
-         {"pki/ca.crt", "pki/ca.key", "pki/ca-trust.crt", "pki/admin.crt", "pki/admin.key"}) {
-      write(name, new_key());
-    }
+    const auto ca = new_ca();
+    REQUIRE(pki::save_key_pair(path("pki"), "ca", ca.key_pair()));
+    REQUIRE(pki::save_key_pair(path("pki"), "admin", issue(ca)));
+    write("pki/ca-trust.crt", new_ca().certificate().to_pem());
     write("pki/encryption.keys", pki::EncryptionKeys::generate(*loop.env.random).to_text());
     write("server.json", R"({"id":"12"})");
     write("servers", "https://10.0.0.1:6443\n");
@@ -29,6 +30,13 @@ struct Node {
   }
 
   std::string new_key() { return pki::PrivateKey::generate(*loop.env.random).to_pem(); }
+  pki::CertificateAuthority new_ca() {
+    return pki::CertificateAuthority::create(*loop.env.clock, *loop.env.random, "ca");
+  }
+  pki::KeyPair issue(const pki::CertificateAuthority& ca) {
+    return *ca.issue(*loop.env.clock, *loop.env.random,
+                     {.subject = {"user", {}}, .valid_from_epoch = true});
+  }
   std::string path(const std::string& name) const {
     return std::string(directory.path) + "/" + name;
   }
@@ -41,7 +49,7 @@ struct Node {
   void start(bool own_root_keys = false) {
     files.emplace(loop.env, directory.path, own_root_keys);
     files->repair_at_start();
-    files->copy_irreplaceable();
+    files->adopt_after_start();
   }
   void scrub() {
     const ScrubbedFile row = files->row();
@@ -61,44 +69,113 @@ struct Node {
   std::optional<ProtectedFiles> files;
 };
 
-TEST_CASE("protected files: each changed bit and each truncation is noticed") {
+TEST_CASE("protected files: no changed bit or truncation yields another key or record") {
   Node node;
-  for (const char* name : {"pki/ca.key", "pki/encryption.keys", "server.json", "servers"}) {
-    const std::string intact = node.read(name);
+  // What the file means to its reader. Comments, padding and the checksum's name mean nothing.
+  const auto meaning = [](std::string_view name, const std::string& text) -> std::string {
+    if (name.ends_with(".crt")) return pki::Certificate::from_pem(text).value().der();
+    if (name.ends_with(".key")) return pki::PrivateKey::from_pem(text).value().public_key().id();
+    return std::string(api::parse_json(text).value()["id"].as_string());
+  };
+  for (const char* name : {"pki/ca.key", "pki/ca.crt", "pki/admin.crt", "server.json"}) {
+    const std::string intact = node.read(name), expected = meaning(name, intact);
     for (std::size_t i = 0; i < intact.size(); ++i) {
       std::string flipped = intact;
       flipped[i] = static_cast<char>(flipped[i] ^ (1 << (i % 8)));
-      // A file without its last line break is complete.
-      for (const std::string& text : {flipped, intact.substr(0, std::min(i, intact.size() - 2))}) {
+      for (const std::string& text : {flipped, intact.substr(0, i)}) {
         CAPTURE(name, text);
         std::ofstream(node.path(name)) << text;
-        // Only the time tells another digit from an edit.
-        if (!std::string_view(name).starts_with("pki/") && is_digit(intact[i]) &&
-            is_digit(flipped[i]))
-          std::filesystem::last_write_time(node.path(name), std::chrono::file_clock::now() - 1h);
-        REQUIRE(*read_protected(node.path(name)) == intact);
+        REQUIRE(meaning(name, *read_protected(node.path(name))) == expected);
       }
     }
+    node.write(name, intact);
   }
 }
 
-TEST_CASE("protected files: overwritten bytes are noticed, also if they are text") {
+TEST_CASE("protected files: a copy follows a change only after a start") {
   Node node;
-  for (const char* name : {"pki/ca.key", "pki/encryption.keys", "servers"}) {
-    const std::string intact = node.read(name);
-    for (const char fill : {'A', '#', '\xa5', '\xff'}) {
-      for (const std::size_t count : {16U, 60U}) {
-        if (count >= intact.size() - 1) continue;
-        const std::size_t start = intact.starts_with("-----") ? 40 : intact.size() - 1 - count;
-        const std::string text = std::string(intact).replace(start, count, count, fill);
-        CAPTURE(name, text);
-        std::ofstream(node.path(name)) << text;
-        // A disk does not update the time.
-        std::filesystem::last_write_time(node.path(name), std::chrono::file_clock::now() - 1h);
-        CHECK(*read_protected(node.path(name)) == intact);
-      }
-    }
+  const auto other = node.new_ca();
+  const std::string trust = node.read("pki/ca-trust.crt");
+  std::string commented;
+  for (const std::string_view line : split_nonempty(trust, "\n"))
+    commented += fmt::format("# {}\n", line);
+  const std::map<std::string, std::string> edits{
+      {"pki/ca.key", other.key_pair().key_pem},
+      {"pki/admin.crt", node.issue(other).certificate_pem},
+      {"pki/ca-trust.crt", commented},
+      {"pki/ca.crt", "# a comment\n" + node.read("pki/ca.crt")},
+      {"server.json", R"({"id":"13"})"},
+      {"servers", "https://10.0.0.3:6443\n"}};
+  const auto copies = [&] {
+    std::vector<std::string> out;
+    for (const auto& [name, text] : edits)
+      out.push_back(
+          node.read(name.starts_with("pki/") ? "pki/.copies" + name.substr(3) : "copies/" + name));
+    return out;
+  };
+  const std::vector<std::string> before = copies();
+  for (const auto& [name, text] : edits) {
+    node.write(name, text);
+    std::filesystem::last_write_time(node.path(name), std::chrono::file_clock::now() - 1h);
   }
+  node.scrub();
+  node.files.emplace(node.loop.env, node.directory.path, false);
+  node.files->repair_at_start();
+  for (const auto& [name, text] : edits) CHECK(node.read(name) == text);
+  CHECK(copies() == before);
+  CHECK(node.files->explain(invalid("failed"))
+            .error()
+            .message.find(node.path("pki/.damaged/pki-ca.key.replaced.1")) != std::string::npos);
+  node.files->adopt_after_start();
+  CHECK(node.read("pki/.copies/ca.key").ends_with(other.key_pair().key_pem));
+  CHECK(node.read("pki/.damaged/pki-ca-trust.crt.replaced.1") == trust);
+}
+
+TEST_CASE("protected files: settings that their reader cannot parse are restored") {
+  Node node;
+  node.write("pod-range", "node 10.42.0.0/24\n");
+  node.start();
+  const std::string record = node.read("server.json");
+  node.write("pod-range", "node 10.4r.0.0/24\n");
+  node.write("servers", "httqs://10.0.0.1:6443\n");
+  node.write("server.json", std::string(record).insert(record.find("12"), "3"));
+  node.start();
+  CHECK(node.read("pod-range") == "node 10.42.0.0/24\n");
+  CHECK(node.read("servers") == "https://10.0.0.1:6443\n");
+  CHECK(node.read("server.json") == record);
+  const std::string servers = "# the office\nhttps://10.0.0.1:6443\n";
+  node.write("servers", servers);
+  node.write("pod-range", "node 10.42.1.0/24\n");
+  node.start();
+  CHECK(node.read("servers") == servers);
+  CHECK(node.read("pod-range") == "node 10.42.1.0/24\n");
+}
+
+TEST_CASE("protected files: a link to other root keys does not end the copy") {
+  Node node;
+  const std::string keys = node.read("pki/encryption.keys");
+  node.remove("pki/encryption.keys");
+  node.write("elsewhere", pki::EncryptionKeys::generate(*node.loop.env.random).to_text());
+  std::filesystem::create_symlink(node.path("elsewhere"), node.path("pki/encryption.keys"));
+  node.scrub();
+  node.start();
+  CHECK(node.read("pki/.copies/encryption.keys").ends_with(keys));
+  node.write("elsewhere", keys);
+  node.start();
+  CHECK_FALSE(node.has("pki/.copies/encryption.keys"));
+}
+
+TEST_CASE("protected files: kept versions are bounded, and garbage displaces no good one") {
+  const test::Directory directory;
+  const std::string good = *keep_text(directory.path, "pki/ca.key", "good", Kept::replaced);
+  for (int i = 0; i < 24; ++i)
+    REQUIRE(keep_text(directory.path, "pki/ca.key", fmt::to_string(i / 2), Kept::damaged));
+  std::vector<std::string> kept;
+  for (const auto& entry :
+       std::filesystem::directory_iterator(std::filesystem::path(good).parent_path()))
+    kept.push_back(files::read_or_empty(entry.path()));
+  std::ranges::sort(kept);
+  CHECK(kept == std::vector<std::string>{"0", "1", "10", "11", "6", "7", "8", "9", "good"});
 }
 
 TEST_CASE("protected files: a start repairs from the copy, and keeps and reports the damage") {
@@ -132,30 +209,15 @@ TEST_CASE("protected files: deliberate changes stay") {
        {"pki/ca-trust.crt", "pki/admin.crt", "pki/admin.key", "raft", "server.json"})
     node.remove(name);
   SECTION("running") { node.scrub(); }
-  SECTION("stopped") { node.start(); }
+  SECTION("stopped") {}
+  node.start();
   CHECK(node.read("servers") == "https://10.0.0.3:6443\n");
   for (const char* name :
-       {"pki/ca-trust.crt", "pki/.copies/ca-trust.crt", "pki/admin.crt", "server.json", "damaged"})
+       {"pki/ca-trust.crt", "pki/.copies/ca-trust.crt", "pki/admin.crt", "server.json"})
     CHECK_FALSE(node.has(name));
   node.write("pki/ca.key", "");
   node.start();
   CHECK(node.read("pki/ca.key") == key);
-}
-
-TEST_CASE("protected files: small edits stay") {
-  Node node;
-  std::string first = node.new_key();
-  node.write("pki/ca-trust.crt", first + node.new_key());
-  node.scrub();
-  first.pop_back();
-  node.write("pki/ca-trust.crt", first);
-  std::string servers;
-  SECTION("two bits") { servers = "https://10.0.0.2:6443\n"; }
-  SECTION("one bit") { servers = "https://10.0.0.3:6443\n"; }
-  node.write("servers", servers);
-  node.start();
-  CHECK(node.read("pki/ca-trust.crt") == first);
-  CHECK(node.read("servers") == servers);
 }
 
 TEST_CASE("protected files: a running agent's identity can be reset") {
@@ -175,7 +237,7 @@ TEST_CASE("protected files: a garbled kubeconfig is not taken for an edit") {
   node.scrub();
   node.write("kubeconfig", "clusters: [] # Köln\n");
   node.scrub();
-  node.write("kubeconfig", "clusters: [] \x9d\xe1\x41\xc7\xb2\n");
+  node.write("kubeconfig", "clusters: [\x9d\xe1\x41\xc7\xb2\n");
   node.scrub();
   CHECK(node.read("kubeconfig") == "clusters: [] # Köln\n");
 }
@@ -186,7 +248,7 @@ TEST_CASE("protected files: no root key is left once the user supplies them") {
   node.files.emplace(node.loop.env, node.directory.path, true);
   node.files->repair_at_start();
   CHECK(node.has("pki/.copies/encryption.keys"));  // the user's may be the wrong ones
-  node.files->copy_irreplaceable();
+  node.files->adopt_after_start();
   CHECK_FALSE(node.has("pki/encryption.keys"));
   CHECK_FALSE(node.has("pki/.copies/encryption.keys"));
 }
