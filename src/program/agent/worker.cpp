@@ -1,8 +1,6 @@
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/lib/linux/kernel.hpp"
 
-#include <linux/magic.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -23,6 +21,7 @@
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
+#include "skiff/node/kubelet/memory_dir.hpp"
 #include "skiff/node/network/policies.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/program/agent/cleanup.hpp"
@@ -48,7 +47,13 @@ http::TlsServerOptions kubelet_tls(const joining::KubeletIdentity& identity) {
                                 .client_ca_pem = identity.client_ca_pem};
 }
 
-bool is_in_memory(std::uint32_t type) { return type == TMPFS_MAGIC || type == RAMFS_MAGIC; }
+NodeProblems::Problem check_pods_on_disk(const std::string& memory_dir) {
+  const std::size_t pods = kubelet::count_pods_on_disk(memory_dir);
+  if (pods == 0) return {};
+  return {
+      fmt::format("an earlier release has left Secret volumes on disk, for {} of the pods", pods),
+      "delete the pods that started before the upgrade, or drain the node"};
+}
 
 // As upstream's kubelet, unless whoever started skiff has chosen a score. Containers set their own.
 void protect_from_oom_killer() {
@@ -196,6 +201,7 @@ void Worker::add_problem_sources() {
   problems_.add_source([this]() -> NodeProblems::Problem {
     return {kubelet_ ? kubelet_->disk_problems() : "", "check that disk, and free space on it"};
   });
+  problems_.add_source([this] { return check_pods_on_disk(options_.kubelet.memory_dir); });
   if (!network_) return;
   problems_.add_source([this]() -> NodeProblems::Problem {
     if (env_.metrics == nullptr || network::policy_sync_failing(*env_.metrics).value() == 0)
@@ -404,6 +410,15 @@ Task<Result<void>> Worker::make_runtime() {
                  runtime::make_remote_images(env, remote, options_.images.default_registry));
   }
   auto created = make_node_runtime(env, node_.data_dir, socket);
+  options_.kubelet.memory_dir = daemon::runtime_state_dir(node_.data_dir) + "/volumes";
+  if (created) {
+    const Result<void> mounted = co_await env_.blocking->run(
+        [this] { return kubelet::mount_memory_dir(options_.kubelet.memory_dir); });
+    if (!mounted) {
+      co_await (*created)->close();
+      created = mounted.error();
+    }
+  }
   if (!created) {
     log::warn(
         "agent",
@@ -426,20 +441,6 @@ Task<Result<void>> Worker::make_runtime() {
 }
 
 Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity) {
-  struct statfs run {};
-  if (::statfs("/run", &run) != 0 || !is_in_memory(static_cast<std::uint32_t>(run.f_type))) {
-    if (cmdutil::in_container_image()) {
-      co_return Error{
-          Code::forbidden,
-          "/run is not a tmpfs, so Secrets would be written to the container's layer; run the "
-          "image's entry point as root with --privileged, or set --disable kubelet"};
-    }
-    const NodeProblems::Problem problem{
-        "/run is not a tmpfs, so the Secrets and tokens of pods are written to disk unencrypted",
-        "mount a tmpfs on /run at boot; for a container, use --tmpfs /run"};
-    log::warn("agent", problem.what, {{"advice", problem.advice}});
-    problems_.add(problem);
-  }
   protect_from_oom_killer();
   SKIFF_CO_CHECK(co_await make_runtime());
   if (!runtime_) co_return Result<void>();
@@ -457,7 +458,6 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
       disks.size() > 1 ? join(std::vector(disks.begin(), disks.end()), ",") : "";
   o.image_dir = options_.images.root;
   o.layer_dir = node_.data_dir + "/runtime";
-  o.memory_dir = daemon::runtime_state_dir(node_.data_dir) + "/volumes";
   if (o.cluster_dns == WorkerOptions::kFromCluster) {
     o.cluster_dns =
         kubelet_only() ? addresses_.cluster_dns : daemon::comma_separated(node_.cluster_dns());

@@ -7,6 +7,7 @@ import sandbox
 from api import is_ready
 from common import run, sh, wait_for
 from cri_node import CRI, CriRuntime
+from local_clusters import LocalUser
 from manifests import busybox_pod, manifest
 from node_state import end_pods
 from nodes import Server
@@ -71,6 +72,32 @@ def test_nothing_reaches_the_disk_across_a_restart(disk):
     wait_for("the removal", lambda: not files_with_secrets(f"{server.state}/volumes"))
 
 
+@pytest.mark.full
+@pytest.mark.isolated
+@pytest.mark.parametrize("uid", [0, 65534])
+def test_nothing_reaches_the_disk_of_a_local_cluster(disk, uid):
+    user = LocalUser(uid)
+    user.skiff("up")
+    user.load()
+    api = user.api()
+    start_reader(api)
+    assert api.sh("reader", "stat -fc %T /secret /projected /memory").split() == ["tmpfs"] * 3
+    kubelets, runtimes = (list(user.clusters.glob(f"default/*/{name}")) for name in ("kubelet", "runtime"))
+    assert kubelets and runtimes
+    assert not files_with_secrets(disk, *kubelets, *runtimes)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_node_without_a_place_for_the_tmpfs_runs_no_pods(disk):
+    server = Server()
+    pathlib.Path(server.state).mkdir()
+    pathlib.Path(server.state, "volumes").touch()
+    server.start()
+    wait_for("the warning", lambda: f"{server.state}/volumes" in server.skiff("status", ok=False).stdout)
+    assert not server.api.list("nodes")
+
+
 def is_reported(server):
     return "Secret volumes on disk" in str(server.api.list("nodes")[0]["metadata"]["annotations"])
 
@@ -111,7 +138,7 @@ def test_a_pod_that_starts_again_leaves_the_disk(disk):
     api = server.start().api
     api.wait("pod", "reader", lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] and is_ready(pod))
     assert api.sh("reader", "cat /secret/word") == "canary-first"
-    assert not [path for path in files_with_secrets(disk) if "/volumes" in path]
+    assert not files_with_secrets(disk)
 
 
 @pytest.mark.full

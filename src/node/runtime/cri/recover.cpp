@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdio>
 
 #include "cri/codec.hpp"
 #include "cri/runtime_impl.hpp"
@@ -72,6 +73,24 @@ std::optional<File> load_record(const std::string& path) {
 
 bool exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
+// 0.2.0 has written config.json into the bundle, which may be on a disk.
+Result<void> move_config_to_memory(const Layout& layout, const std::string& sandbox_id,
+                                   const std::string& id) {
+  const std::string path = layout.container(sandbox_id, id) + "/config.json";
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return {};
+  SKIFF_TRY(const std::string json,
+            files::read(path, static_cast<std::size_t>(status.st_size) + 1));
+  const std::string file = layout.config(id), link = path + ".link";
+  SKIFF_CHECK(make_directories(layout.configs(), 0700));
+  SKIFF_CHECK(write_text(file, json));
+  if ((::symlink(file.c_str(), link.c_str()) != 0 && errno != EEXIST) ||
+      ::rename(link.c_str(), path.c_str()) != 0) {
+    return errno_error(errno, "failed to replace " + path);
+  }
+  return {};
+}
+
 Result<RecoveredState> open_state_directory(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
@@ -99,6 +118,10 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
         s.incomplete.push_back(cid);
       } else {
         drop_process(record->status.config);  // 0.1.0 has recorded it
+        if (const Result<void> moved = move_config_to_memory(layout, id, cid); !moved) {
+          log::warn("runtime", "failed to move a container's environment into memory",
+                    {{"container", cid}, {"error", moved.error()}});
+        }
         s.containers.push_back({cid, std::move(*record)});
       }
     }
