@@ -2,12 +2,12 @@
 // kubectl`, both connect to a running server.
 #pragma once
 
+#include "shown_text.hpp"
 #include "skiff/features/kubectl/session.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 
 namespace skiff::history {
 
-using kubectl::display_name;
 using kubectl::NamedResource;
 using kubectl::Request;
 using kubectl::Session;
@@ -32,7 +32,8 @@ struct UndoOptions {
   bool dry_run = false;              // server-side
   bool allow_empty_volumes = false;
   bool partial = false;     // continue if some objects cannot be restored
-  bool assume_yes = false;  // do not ask before deleting PersistentVolumeClaims
+  bool assume_yes = false;  // do not ask before deleting objects
+  std::string plan;         // the ID that a dry run has returned; "": any plan will do
 };
 
 Task<Result<int>> run_history(Session* session, HistoryOptions options);

@@ -3,7 +3,9 @@
 #include <array>
 #include <set>
 
+#include "shown_text.hpp"
 #include "skiff/api/editors/common.hpp"
+#include "skiff/api/editors/core.hpp"
 
 namespace skiff::history {
 namespace {
@@ -130,19 +132,39 @@ std::vector<Difference> differences(const Value& before, const Value& after) {
 std::string diff_text(const std::vector<Difference>& differences, bool secret) {
   std::string out;
   for (const Difference& d : differences) {
-    const bool data = d.path.starts_with("data") || d.path.starts_with("stringData") ||
-                      d.path.find("last-applied-configuration") != std::string::npos;
-    const bool hidden = secret && data;
+    const bool hidden = secret && is_confidential(d.path);
+    std::string line;
     if (d.before == nullptr) {
-      out += "  + " + d.path + ": " + value_text(*d.after, hidden) + "\n";
+      line = "  + " + d.path + ": " + value_text(*d.after, hidden);
     } else if (d.after == nullptr) {
-      out += "  - " + d.path + ": " + value_text(*d.before, hidden) + "\n";
+      line = "  - " + d.path + ": " + value_text(*d.before, hidden);
     } else {
-      out += "    " + d.path + ": " + value_text(*d.before, hidden) + " \u2192 " +
-             value_text(*d.after, hidden) + "\n";
+      line = "    " + d.path + ": " + value_text(*d.before, hidden) + " \u2192 " +
+             value_text(*d.after, hidden);
     }
+    out += one_line(line) + "\n";
   }
   return out;
+}
+
+bool is_confidential(std::string_view path) {
+  if (path.starts_with("metadata.")) return path.starts_with("metadata.annotations");
+  return path != "type" && path != "immutable";
+}
+
+Value with_hidden_values(Value secret) {
+  const Value original = secret;
+  const api::corev1::Secret view(original);
+  const auto edited = api::edit<api::corev1::Secret>(secret);
+  for (const auto [key, value] : view.data()) edited.data().set(key, kHiddenValue);
+  for (const auto [key, value] : view.annotations())
+    edited.metadata().annotations().set(key, kHiddenValue);
+  return secret;
+}
+
+Value without_type_and_metadata(Value document) {
+  for (const char* name : {"kind", "apiVersion", "metadata"}) document.erase(name);
+  return document;
 }
 
 Value without_status_and_versions(Value document) {

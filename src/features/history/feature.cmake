@@ -1,1 +1,1 @@
-skiff_module(features/history COLD MODULES apiserver kubectl)
+skiff_module(features/history COLD MODULES apiserver kubectl membership)

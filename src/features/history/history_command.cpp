@@ -65,9 +65,7 @@ std::optional<std::string> changes_text(const Change& c, bool show_all) {
   const Value after = show_all ? c.object : without_status_and_versions(c.object);
   if (c.verb == "deleted" || c.verb == "kept") return "";
   if (c.verb == "created") {
-    // Show a new object as a diff against an empty one.
-    Value content = after;
-    for (const char* name : {"kind", "apiVersion", "metadata"}) content.erase(name);
+    const Value content = without_type_and_metadata(after);
     const Value empty = Value::object();
     return diff_text(differences(empty, content), secret);
   }
@@ -80,7 +78,7 @@ std::optional<std::string> changes_text(const Change& c, bool show_all) {
 
 std::string name_of(const Change& c, bool with_namespace) {
   const api::ObjectView object(c.object);
-  std::string name = display_name(*c.resource, object.name());
+  std::string name = shown_name(*c.resource, object.name());
   const auto& ns = object.ns();
   if (with_namespace && !ns.empty()) name += " in " + ns;
   return name;
@@ -105,7 +103,8 @@ class DiffListing {
         requests_deletion ? std::optional(std::string()) : changes_text(c, options_.show_all);
     if (!text) return true;
     std::string heading = fmt::format("revision {}  {}", c.revision, short_time(c.time));
-    heading += "  " + (c.author.empty() ? std::string("(unknown author)") : c.author) + "  ";
+    heading +=
+        "  " + (c.author.empty() ? std::string("(unknown author)") : one_word(c.author)) + "  ";
     heading += c.verb == "kept"    ? "last changed before the retained history: "
                : requests_deletion ? "requested the deletion of "
                                    : c.verb + " ";
@@ -137,12 +136,14 @@ class DiffListing {
   std::vector<std::string> by_controllers_;
 };
 
-Value change_document(const Change& c) {
+// As with kubectl get, only a command that names Secrets prints their values.
+Value change_document(const Change& c, const NamedResource& named) {
+  const bool hidden = c.resource->is("", "secrets") && named.resource == nullptr;
   return Value::object({{"revision", c.revision},
                         {"time", c.time},
                         {"author", c.author},
                         {"verb", c.verb},
-                        {"object", c.object}});
+                        {"object", hidden ? with_hidden_values(c.object) : c.object}});
 }
 
 void print_documents(std::vector<Value> newest_first, const HistoryOptions& options) {
@@ -164,7 +165,7 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
             "no " + std::string(named.resource->plural) + " changed from " + retained};
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
-  return {Code::not_found, display_name(*named.resource, named.name.value()) + " does not exist" +
+  return {Code::not_found, shown_name(*named.resource, named.name.value()) + " does not exist" +
                                where + ", and has no history from " + retained};
 }
 
@@ -214,12 +215,14 @@ Result<int> undo_main(cmdutil::CommandLine& line) {
            "recreate PersistentVolumeClaims even if their data cannot be restored");
   line.add("partial", &options.partial, "",
            "roll back a namespace even if some of its objects cannot be restored");
-  line.add("yes", &options.assume_yes, "", "do not ask before deleting PersistentVolumeClaims",
-           'y');
+  line.add("yes", &options.assume_yes, "", "do not ask before deleting objects", 'y');
+  line.add("plan", &options.plan, "ID",
+           "change nothing unless the changes are those of the --dry-run that printed this ID");
   line.add("dry-run", &options.dry_run, "",
            "print the changes and validate them on the server without applying them");
   SKIFF_TRY(request.arguments, line.parse(kUndoUsage, {0, cmdutil::CommandLine::kUnlimited}));
   if (request.arguments.empty() && request.ns.empty()) return line.usage_error();
+  if (line.given("plan") && options.plan.empty()) return bad_request("--plan: expected an ID");
   const int targets = line.given("steps") + line.given("before-revision") +
                       line.given("to-revision") + line.given("to");
   if (targets > 1) {
@@ -253,7 +256,7 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
     if (since && (c.verb == "kept" || (time && *time < *since))) return false;
     has_changes = true;
     if (!documents) return listing.add(c);
-    newest_first.push_back(change_document(c));
+    newest_first.push_back(change_document(c, named));
     return std::ssize(newest_first) != options.limit;
   };
   SKIFF_CO_TRY(const std::int64_t compacted, co_await visit_history(s, named, collect));

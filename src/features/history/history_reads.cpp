@@ -40,6 +40,16 @@ bool is_by_system_component(const Change& c) {
                              [&](std::string_view name) { return c.author.starts_with(name); });
 }
 
+void link_previous_states(std::vector<Change>& changes) {
+  std::map<std::string, Value> last;
+  for (Change& c : changes) {
+    const api::ObjectView object(c.object);
+    Value& state = last[fmt::format("{}/{}/{}/{}", c.group, c.plural, object.ns(), object.name())];
+    if (c.previous.is_null() && c.verb != "created") c.previous = std::move(state);
+    state = c.object;
+  }
+}
+
 Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage page) {
   http::Query query;
   if (named.resource != nullptr) {
@@ -57,7 +67,7 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
   SKIFF_CO_TRY(const Value document, co_await s->get("/skiff/v1/history?" + query.to_string()));
   SKIFF_CO_TRY(History out, api::decode_record<History>(document));
   std::vector<Change> received = std::exchange(out.changes, {});
-  std::map<std::string, Value> last;  // each object's state after its previous change
+  link_previous_states(received);
   for (Change& c : received) {
     c.resource = api::find_resource(c.group, c.version, c.plural);
     if (c.resource == nullptr) SKIFF_CO_CHECK(co_await discover_resources(s));
@@ -65,10 +75,6 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
       if (c.resource == nullptr && r.is(c.group, c.plural)) c.resource = &r;
     }
     if (c.resource == nullptr) continue;  // its CRD has been deleted
-    const api::ObjectView object(c.object);
-    Value& state = last[fmt::format("{}/{}/{}/{}", c.group, c.plural, object.ns(), object.name())];
-    if (c.previous.is_null() && c.verb != "created") c.previous = std::move(state);
-    state = c.object;
     out.changes.push_back(std::move(c));
   }
   co_return out;

@@ -33,6 +33,8 @@ struct Change {
 bool is_by_system_component(const Change& change);
 // Whether the change set the deletionTimestamp.
 bool starts_deletion(const Change& change);
+// Sets each missing `previous` to the state after the object's preceding change in the list.
+void link_previous_states(std::vector<Change>& changes);
 
 struct History {
   std::vector<Change> changes;  // oldest first

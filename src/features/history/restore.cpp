@@ -159,8 +159,15 @@ Value with_assigned_fields(const Resource& r, const Value& earlier, const Value&
   return doc;
 }
 
-// `doc` without the fields that an undo does not restore.
-Value comparable(const Resource& r, const Value& doc) {
+RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d, Value document,
+                     Value before) {
+  const ObjectView object(d.object);
+  return {type, d.resource, object.name(), object.ns(), std::move(document), std::move(before)};
+}
+
+}  // namespace
+
+Value restorable_fields(const Resource& r, const Value& doc) {
   const Value none;
   Value out = with_assigned_fields(r, doc, none);
   if (r.is("", "services") && has_cluster_ip(doc)) copy_cluster_ips(out, none);
@@ -172,14 +179,6 @@ std::string key_of(const ResourceObject& d) {
   return std::string(d.resource->group) + "/" + std::string(d.resource->plural) + "/" +
          meta.namespace_() + "/" + meta.name();
 }
-
-RestoreStep step_for(RestoreStep::Type type, const ResourceObject& d, Value document,
-                     Value before) {
-  const ObjectView object(d.object);
-  return {type, d.resource, object.name(), object.ns(), std::move(document), std::move(before)};
-}
-
-}  // namespace
 
 Value document_for_update(const Resource& r, const Value& earlier, const Value& live) {
   Value doc = with_assigned_fields(r, earlier, live);
@@ -206,7 +205,7 @@ Value document_for_create(const Resource& r, const Value& earlier) {
 }
 
 bool equal_in_restorable_fields(const Resource& r, const Value& earlier, const Value& live) {
-  return comparable(r, earlier) == comparable(r, live);
+  return restorable_fields(r, earlier) == restorable_fields(r, live);
 }
 
 namespace {
@@ -405,19 +404,6 @@ std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier
   std::move(updates.begin(), updates.end(), std::back_inserter(steps));
   std::move(removals.begin(), removals.end(), std::back_inserter(steps));
   return steps;
-}
-
-void postpone_limits(std::vector<RestoreStep>& steps) {
-  const auto phase = [](const RestoreStep& step) {
-    const api::Resource& r = *step.resource;
-    if (step.type != RestoreStep::Type::create) return 2;
-    if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
-    if (api::find_resource(r.group, r.version, r.plural) == nullptr) return 2;
-    const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
-                                       : r.group == "policy" || r.group.ends_with(".k8s.io");
-    return early ? 0 : 2;
-  };
-  std::ranges::stable_sort(steps, {}, phase);
 }
 
 }  // namespace skiff::history

@@ -2,11 +2,13 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/lib/base/result.hpp"
 
 namespace skiff::history {
 
@@ -19,8 +21,11 @@ struct RestoreStep {
   const api::Resource* resource = nullptr;
   std::string name;
   std::string ns;
-  api::Value document;  // the object to write; for remove, the live object
-  api::Value before;    // for update, the live object; for create, the deleted one
+  api::Value document;       // the object to write; for remove, the live object
+  api::Value before;         // for update, the live object; for create, the deleted one
+  bool sets_owners = false;  // an update writes the owner references of `document` too
+  std::vector<std::string> dependents = {};  // the objects that a removal also deletes, as shown
+  std::optional<Error> refusal = {};         // of its dry run
 };
 
 // Returns `earlier` as an update of `live`. It keeps the current identity, status and immutable
@@ -32,6 +37,8 @@ api::Value document_for_update(const api::Resource& resource, const api::Value& 
 // Returns `earlier` for recreation, without identity, status, owners and server-assigned fields.
 api::Value document_for_create(const api::Resource& resource, const api::Value& earlier);
 
+// `object` without the fields that an undo does not restore.
+api::Value restorable_fields(const api::Resource& resource, const api::Value& object);
 // Whether `earlier` and `live` agree in every field that an undo restores.
 bool equal_in_restorable_fields(const api::Resource& resource, const api::Value& earlier,
                                 const api::Value& live);
@@ -40,6 +47,8 @@ struct ResourceObject {
   const api::Resource* resource = nullptr;
   api::Value object;
 };
+// Equal for objects of the same resource, namespace and name.
+std::string key_of(const ResourceObject& object);
 
 // Returns true for the objects that hold nothing but what their controller derives from others,
 // such as the pods of a ReplicaSet. A controller's Secrets, for example, may hold generated data.
@@ -68,9 +77,5 @@ struct Omissions {
 };
 Omissions find_omissions(const std::vector<ResourceObject>& earlier,
                          const std::vector<ResourceObject>& live);
-
-// Quotas and LimitRanges never applied to what was there before them, and no dry run can include
-// them. So they are recreated as late as possible: just before the controllers of pods.
-void postpone_limits(std::vector<RestoreStep>& steps);
 
 }  // namespace skiff::history

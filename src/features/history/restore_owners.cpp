@@ -26,22 +26,39 @@ void rename_managed_owner(api::Value& object, const std::string& from, const std
   }
 }
 
+// The object as it will be after `steps`, as far as owners are concerned; null if there is none.
+Task<Result<api::Value>> read_after(Session* s, NamedResource named,
+                                    std::span<const RestoreStep> steps) {
+  const api::Resource& r = *named.resource;
+  const auto step = std::ranges::find_if(steps, [&](const RestoreStep& one) {
+    return one.resource->is(r.group, r.plural) && one.name == named.name &&
+           (!r.namespaced || one.ns == named.ns);
+  });
+  if (step == steps.end()) co_return co_await read_document(s, client::path_of(s->ref_of(named)));
+  if (step->type == RestoreStep::Type::remove) co_return api::Value();
+  api::Value object = step->document;
+  if (step->type == RestoreStep::Type::create)
+    api::edit<PartialObjectMetadata>(object).metadata().set_uid("new " + step->name);
+  co_return object;
+}
+
 // Adds `earlier_reference` to `object`, with the UID that the owner has now. Returns
 // a line for the report, or "" if the reference is there.
 Task<Result<std::string>> add_owner(Session* s, const ResourceObject* earlier,
-                                    OwnerReference earlier_reference, api::Value* object) {
+                                    OwnerReference earlier_reference,
+                                    std::span<const RestoreStep> steps, api::Value* object) {
   const api::Resource* resource = kubectl::resource_of(*s, earlier_reference.json());
   api::Value owner;
   if (resource != nullptr) {
     const NamedResource named{resource, earlier_reference.name(),
                               api::object_meta(earlier->object).namespace_()};
-    SKIFF_CO_TRY(owner, co_await read_document(s, client::path_of(s->ref_of(named))));
+    SKIFF_CO_TRY(owner, co_await read_after(s, named, steps));
   }
-  const std::string name =
-      display_name(*earlier->resource, api::object_meta(earlier->object).name());
-  const std::string owner_name = resource != nullptr
-                                     ? display_name(*resource, earlier_reference.name())
-                                     : earlier_reference.kind() + " " + earlier_reference.name();
+  const std::string name = shown_name(*earlier->resource, api::object_meta(earlier->object).name());
+  const std::string owner_name =
+      resource != nullptr
+          ? shown_name(*resource, earlier_reference.name())
+          : one_word(earlier_reference.kind()) + " " + one_word(earlier_reference.name());
   const std::string uid = api::object_meta(owner).uid();
   bool other_controller = false;
   for (const OwnerReference current : api::object_meta(*object).owner_references()) {
@@ -72,7 +89,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
   out.warnings = earlier.warnings;
   if (earlier.error) {
     out.warnings += "warning: dependents are not restored if they are " +
-                    join(earlier.unreadable, ", ") + ": " + earlier.error->message + "\n";
+                    join(earlier.unreadable, ", ") + ": " + one_line(earlier.error->message) + "\n";
   }
   std::vector<ResourceObject> dependents = dependents_of(owner_uid, earlier.objects);
   for (ResourceObject& d : dependents) {
@@ -80,7 +97,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
     const NamedResource named{d.resource, meta.name(), meta.namespace_()};
     SKIFF_CO_TRY(api::Value live, co_await read_document(s, client::path_of(s->ref_of(named))));
     if (api::ObjectView(live).deleting() && !is_derived(d)) {
-      co_return bad_request("its dependent " + display_name(*d.resource, meta.name()) +
+      co_return bad_request("its dependent " + shown_name(*d.resource, meta.name()) +
                             " is being deleted; retry once the deletion completes");
     }
     if (api::object_meta(live).uid() == meta.uid()) {
@@ -93,9 +110,25 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
   co_return out;
 }
 
-Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* earlier) {
+Task<Result<std::string>> preview_owners(Session* s, const ResourceObject* earlier,
+                                         std::span<const RestoreStep> steps) {
   const auto meta = api::object_meta(earlier->object);
-  if (meta.owner_references().empty()) co_return std::string();
+  std::string lines;
+  if (meta.owner_references().empty()) co_return lines;
+  SKIFF_CO_CHECK(co_await discover_resources(s));
+  const NamedResource named{earlier->resource, meta.name(), meta.namespace_()};
+  SKIFF_CO_TRY(api::Value object, co_await read_after(s, named, steps));
+  if (object.is_null()) co_return lines;
+  for (const OwnerReference owner : meta.owner_references()) {
+    SKIFF_CO_TRY(const std::string line, co_await add_owner(s, earlier, owner, steps, &object));
+    lines += line;
+  }
+  co_return lines;
+}
+
+Task<Result<OwnerChange>> restore_owners(Session* s, const ResourceObject* earlier) {
+  const auto meta = api::object_meta(earlier->object);
+  if (meta.owner_references().empty()) co_return OwnerChange();
   SKIFF_CO_CHECK(co_await discover_resources(s));
   const NamedResource named{earlier->resource, meta.name(), meta.namespace_()};
   const client::Ref ref = s->ref_of(named);
@@ -109,12 +142,12 @@ Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* earli
     api::Value next = live;
     std::string lines;
     for (const OwnerReference owner : meta.owner_references()) {
-      SKIFF_CO_TRY(const std::string line, co_await add_owner(s, earlier, owner, &next));
+      SKIFF_CO_TRY(const std::string line, co_await add_owner(s, earlier, owner, {}, &next));
       lines += line;
     }
-    if (next == live) co_return lines;
+    if (next == live) co_return OwnerChange{lines, live, {}};
     const auto written = co_await s->client.update(ref, std::move(next), options);
-    if (written) co_return lines;
+    if (written) co_return OwnerChange{lines, live, (*written)->root()};
     if (written.error().code != Code::conflict || attempt == kMaxUndoAttempts) {
       co_return written.error();
     }

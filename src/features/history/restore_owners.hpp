@@ -20,9 +20,16 @@ struct Dependents {
 Task<Result<Dependents>> find_dependents(Session* session, std::string owner_uid, UndoScope scope,
                                          std::int64_t revision);
 
+struct OwnerChange {
+  std::string lines;  // whole lines that describe the result; "" if there was nothing to do
+  api::Value before;
+  api::Value after;  // null if nothing was written
+};
 // Gives the current object with the name of `earlier` the owner references of `earlier`, each with
-// the UID that the object of that name has now. Returns whole lines that describe the result, "" if
-// there was nothing to do.
-Task<Result<std::string>> restore_owners(Session* session, const ResourceObject* earlier);
+// the UID that the object of that name has now.
+Task<Result<OwnerChange>> restore_owners(Session* session, const ResourceObject* earlier);
+// The lines that restore_owners() would return after `steps`. Writes nothing.
+Task<Result<std::string>> preview_owners(Session* session, const ResourceObject* earlier,
+                                         std::span<const RestoreStep> steps);
 
 }  // namespace skiff::history

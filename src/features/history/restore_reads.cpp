@@ -30,7 +30,8 @@ Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s,
   const Result<api::Value> crds = co_await read_document(s, kCrdsPath);
   if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
   if (!crds) {
-    *warnings += "warning: custom resources are not restored: " + crds.error().message + "\n";
+    *warnings +=
+        "warning: custom resources are not restored: " + one_line(crds.error().message) + "\n";
   }
   std::set<std::string> seen;
   const auto is_restorable = [&](const api::Resource& r) {

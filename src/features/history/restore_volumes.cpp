@@ -79,6 +79,13 @@ Task<Result<std::string>> plan_volume(Session* s, RestoreStep* step) {
   co_return std::string();
 }
 
+bool restores_data(const RestoreStep& step) {
+  const PersistentVolumeClaim claim(step.document);
+  return recreates_claim(step) &&
+         (!claim.spec().volume_name().empty() ||
+          claim.annotations().contains(wellknown::local_path::kRestoreFrom));
+}
+
 Task<Result<void>> rebind_volume(Session* s, const RestoreStep* step, bool dry_run) {
   const std::string name = PersistentVolumeClaim(step->document).spec().volume_name();
   if (!recreates_claim(*step) || name.empty()) co_return Result<void>();

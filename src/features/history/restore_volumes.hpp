@@ -10,6 +10,9 @@ namespace skiff::history {
 // volume's retained data. Writes nothing. Returns "", or why the data cannot be restored.
 Task<Result<std::string>> plan_volume(Session* session, RestoreStep* step);
 
+// Whether plan_volume() has found the data for `step`.
+bool restores_data(const RestoreStep& step);
+
 // Makes the released PersistentVolume that the planned PVC names available to it. Call before the
 // PVC is created. Does nothing for other steps.
 Task<Result<void>> rebind_volume(Session* session, const RestoreStep* step, bool dry_run);

@@ -3,6 +3,7 @@
 #include "restore_reads.hpp"
 #include "restore_volumes.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {
@@ -17,8 +18,8 @@ bool has_cause_at(const Error& error, std::string_view field) {
          });
 }
 
-Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
-                            client::WriteOptions options) {
+Task<Result<Value>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
+                             client::WriteOptions options) {
   SKIFF_CO_CHECK(co_await rebind_volume(s, step, options.dry_run));
   client::Ref collection = ref;
   collection.name.clear();
@@ -38,29 +39,29 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
     }
     result = co_await s->client.create(collection, reallocated, options);
   }
-  if (result) co_return Result<void>();
+  if (result) co_return (*result)->root();
   if (result.error().code == Code::already_exists) {
     // It was created concurrently, e.g. a new namespace's ServiceAccount by a controller. That is
     // fine if the object is the same.
     const auto existing = co_await read_document(s, client::path_of(ref));
     const bool same = existing && !existing->is_null() &&
                       equal_in_restorable_fields(*step->resource, step->document, *existing);
-    if (same) co_return Result<void>();
+    if (same) co_return Value();
     // A new namespace gets this one from a controller, without the user's changes to it.
     const bool is_default_account =
         step->resource->is("", "serviceaccounts") && step->name == "default";
     if (is_default_account && existing && !existing->is_null()) {
       Value merged = document_for_update(*step->resource, step->document, *existing);
       result = co_await s->client.update(ref, std::move(merged), options);
-      if (result) co_return Result<void>();
+      if (result) co_return Value();
     }
   }
   co_return result.error();
 }
 
 // Replaces or deletes the inspected object. Concurrent status-only changes are not conflicts.
-Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client::Ref ref,
-                                    client::WriteOptions options) {
+Task<Result<Value>> update_or_delete(Session* s, const RestoreStep* step, client::Ref ref,
+                                     client::WriteOptions options) {
   const bool removes = step->type == RestoreStep::Type::remove;
   const Value inspected = removes ? step->document : step->before;
   Value live = inspected;
@@ -74,9 +75,13 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
                 .dry_run = options.dry_run});
     } else {
       Value document = document_for_update(*step->resource, step->document, live);
+      if (step->sets_owners) {
+        api::edit<api::metav1::PartialObjectMetadata>(document).metadata().set_owner_references(
+            if_set(api::object_meta(step->document).owner_references()));
+      }
       result = co_await s->client.update(ref, std::move(document), options);
     }
-    if (result) co_return Result<void>();
+    if (result) co_return removes ? inspected : (*result)->root();
     if (result.error().code != Code::conflict || attempt == kMaxUndoAttempts)
       co_return result.error();
     SKIFF_CO_TRY(live, co_await read_document(s, client::path_of(ref)));
@@ -88,20 +93,23 @@ Task<Result<void>> update_or_delete(Session* s, const RestoreStep* step, client:
 
 }  // namespace
 
-Task<Result<void>> apply_step(Session* s, const RestoreStep* step, bool dry_run,
-                              std::int64_t revision) {
-  client::Ref ref = s->ref_of(*step->resource, step->name);
-  ref.ns = step->resource->namespaced ? step->ns : "";
+client::Ref ref_of_step(const Session& s, const RestoreStep& step) {
+  client::Ref ref = s.ref_of(*step.resource, step.name);
+  ref.ns = step.resource->namespaced ? step.ns : "";
+  return ref;
+}
+
+Task<Result<Value>> apply_step(Session* s, const RestoreStep* step, bool dry_run,
+                               std::int64_t revision) {
   const std::string manager = revision > 0 ? undo_manager(revision) : std::string(kUndoManager);
   const auto write = step->type == RestoreStep::Type::create ? recreate : update_or_delete;
-  const Result<void> result = co_await write(s, step, ref, {dry_run, manager});
-  if (result) co_return Result<void>();
+  Result<Value> result = co_await write(s, step, ref_of_step(*s, *step), {dry_run, manager});
+  if (result) co_return result;
   Error e = result.error();
   if (e.code == Code::conflict || e.code == Code::already_exists) {
-    e.message = "skipped because it was modified concurrently; check skiff history and retry (" +
-                e.message + ")";
+    e.message = "it was modified concurrently; check skiff history and retry (" + e.message + ")";
   }
-  co_return annotate(std::move(e), display_name(*step->resource, step->name));
+  co_return annotate(std::move(e), shown_name(*step->resource, step->name));
 }
 
 }  // namespace skiff::history

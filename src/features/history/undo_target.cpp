@@ -5,7 +5,9 @@
 #include "restore.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/lib/base/seconds.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "undo_admission.hpp"
+#include "undo_rollback.hpp"
 
 namespace skiff::history {
 namespace {
@@ -33,11 +35,16 @@ const Change* last_significant_change(Changes changes) {
   return fallback;
 }
 
-// The same, but an undo stands for the state that it restored.
+// 0 unless the change is an undo.
+std::int64_t revision_restored_by(const Change& c) {
+  const std::string_view author = c.author;
+  return restored_revision(author.substr(author.rfind('/') + 1));
+}
+
+// Like last_significant_change(), but an undo stands for the state that it restored.
 const Change* last_effective_change(Changes changes) {
   while (const Change* c = last_significant_change(changes)) {
-    const std::string_view author = c->author;
-    const std::int64_t restored = restored_revision(author.substr(author.rfind('/') + 1));
+    const std::int64_t restored = revision_restored_by(*c);
     if (restored <= 0 || restored >= c->revision) return c;
     changes = up_to(changes, restored);
   }
@@ -47,7 +54,7 @@ const Change* last_effective_change(Changes changes) {
 // Explains why undo does not revert the creation that ends `changes`.
 Error creation_error(const NamedResource& named, Changes changes) {
   const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name.value());
+  const std::string name = shown_name(r, named.name.value());
   const std::int64_t revision = changes.back().revision;
   if (const Change* deletion = last_significant_change(up_to(changes, revision - 1))) {
     const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
@@ -64,7 +71,7 @@ Error creation_error(const NamedResource& named, Changes changes) {
 }  // namespace
 
 Result<Change> change_to_revert(const NamedResource& named, const History& h, std::int64_t steps) {
-  const std::string name = display_name(*named.resource, named.name.value());
+  const std::string name = shown_name(*named.resource, named.name.value());
   Changes changes = h.changes;
   for (std::int64_t step = 1;; ++step) {
     const Change* c = last_effective_change(changes);
@@ -87,12 +94,21 @@ Result<Change> change_to_revert(const NamedResource& named, const History& h, st
   }
 }
 
-Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
+Task<Result<NamespaceFate>> namespace_fate(Session* s) {
   const NamedResource named{api::find_resource("", "v1", "namespaces"), s->ns};
   SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, {}));
-  if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
-  const Change* deletion = last_significant_change(h.changes);
-  co_return deletion != nullptr ? deletion->revision - 1 : 0;
+  NamespaceFate fate;
+  const Change* last = last_significant_change(h.changes);
+  if (last == nullptr) co_return fate;
+  if (h.changes.back().verb == "deleted") {
+    const auto annotations = api::object_meta(last->object).annotations();
+    fate.before_deletion = parse_integer<std::int64_t>(annotations[kRolledBackAnnotation])
+                               .value_or(last->revision - 1);
+  } else if (last->verb == "created") {
+    fate.recreated = last->revision;
+    fate.restored = revision_restored_by(*last);
+  }
+  co_return fate;
 }
 
 Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, WallTime time) {
@@ -110,7 +126,7 @@ Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, W
   }
   const bool whole_namespace = named.resource == nullptr;
   const std::string name =
-      whole_namespace ? "namespace " + s->ns : display_name(*named.resource, named.name.value());
+      whole_namespace ? "namespace " + s->ns : shown_name(*named.resource, named.name.value());
   if (!next && !last)
     co_return bad_request(name + " has no retained changes" + missing_history_note(compacted));
   if (next && next->verb == "created" &&

@@ -11,9 +11,14 @@ namespace skiff::history {
 Result<Change> change_to_revert(const NamedResource& named, const History& history,
                                 std::int64_t steps);
 
-// Returns the last revision before the deletion of the session's namespace began, or 0 if the
-// namespace exists or its deletion is not in the history.
-Task<Result<std::int64_t>> revision_before_deletion(Session* session);
+// What has last happened to a namespace. A revision is 0 if it does not apply, or is not retained.
+struct NamespaceFate {
+  std::int64_t before_deletion = 0;  // it is deleted: the last revision before that began
+  std::int64_t recreated = 0;        // an undo has recreated it at this revision,
+  std::int64_t restored = 0;         // to restore this one
+};
+// Of the session's namespace. An undo that was rolled back does not count.
+Task<Result<NamespaceFate>> namespace_fate(Session* session);
 
 struct RevisionAtTime {
   std::int64_t revision = 0;

@@ -1,7 +1,7 @@
 """`skiff undo` restores deleted namespaces and PVCs with their data, or says beforehand that it cannot."""
 import pytest
 
-from api import ApiError, condition
+from api import ApiError, condition, objects
 from clusters import store_revision
 from common import SKIFF, on_terminal, wait_for
 from manifests import binding, busybox_pod, manifest, service
@@ -142,6 +142,29 @@ def test_incomplete_undo_is_refused(server, api, app):
     server.skiff(*undo, "--partial", ok=False)
     assert api.find("service", "web") and api.find("widget", "w")
     assert shell(api, "files", "cat /v/row") == "files"
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_rollback_keeps_the_claims_that_have_their_data(server, api, app):
+    late = manifest("ConfigMap", "late")
+    policy, policy_binding = objects(POLICY)
+    policy["spec"]["validations"][0]["expression"] = "object.metadata.name != 'late' || request.dryRun"
+    del policy["spec"]["matchConstraints"]["namespaceSelector"]
+    # As a parameter, it is recreated last.
+    policy["spec"]["paramKind"] = {"apiVersion": "v1", "kind": "ConfigMap"}
+    policy_binding["spec"]["paramRef"] = {"name": "late", "namespace": "default", "parameterNotFoundAction": "Allow"}
+    api.create(late)
+    server.api.create(late, policy, policy_binding)
+    wait_for("the policy", lambda: api.request("POST", api.path("configmap"), late).status == 403)
+    api.delete("namespace", app)
+    failed = server.skiff("undo", "namespace", app, ok=False).stderr
+    assert "persistentvolumeclaim/files stays" in failed and f"namespace/{app} stays" in failed
+    assert not api.find("statefulset", "db") and not api.find("pod", "files")
+    server.api.delete("configmap", "late")
+    wait_for("the undo", lambda: server.skiff("undo", "namespace", app, ok=False).returncode == 0)
+    for pod in PODS:
+        assert shell(api, pod, "cat /v/row") == pod
 
 
 def test_admission_runs_before_any_change(server):

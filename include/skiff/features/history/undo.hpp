@@ -14,14 +14,16 @@ struct UndoRequest {
   std::string ns;
   std::int64_t to_revision = 0;  // 0: before the last change; required for a whole namespace
   bool dry_run = false;          // server-side dry run
+  std::string plan;              // from the report of the dry run; required unless this is one
 };
 struct UndoReport {
   std::string text;  // human-readable summary of the changes
   std::int64_t changes = 0;
   std::vector<std::string> rejections;  // per-object errors when undoing a namespace
+  std::string plan;  // of a dry run: identifies its changes; "" if they cannot all be made
 };
-// Programmatic form of `skiff undo --partial`, for callers that show a dry run first. Connects
-// using `access`.
+// Programmatic form of `skiff undo --dry-run` and `skiff undo --plan`. Connects using `access`.
+// Fails with conflict if the changes would differ from those of the dry run.
 Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest request);
 
 }  // namespace skiff::history
