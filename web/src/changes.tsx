@@ -5,9 +5,9 @@ import { useEffect, useMemo } from "preact/hooks";
 import { findKind, type Kind } from "./kinds";
 import type { ObjectProps } from "./object-props";
 import { Empty, Page, State } from "./components";
-import { authorOf, isUserChange, type Change, type ChangeLog, fetchHistory, recent, selectRevision, Undo } from "./history";
+import { authorOf, isUserChange, type Change, type ChangeLog, fetchChangedFields, recent, selectRevision, Undo } from "./history";
 import { linkToObject, namespace, now } from "./state";
-import { age, clock, countOf, type Difference, differences, short } from "./text";
+import { age, clock, countOf, short } from "./text";
 
 const TONE = { created: "good", modified: "idle", deleted: "bad", kept: "idle" } as const;
 const FIELDS = 12;
@@ -16,42 +16,17 @@ function resourceName(c: { group: string; plural: string }): string {
   return c.group ? `${c.plural}.${c.group}` : c.plural;
 }
 
-// The changed fields. A creation lists all initial fields, and a deletion lists none.
-function fieldsOf(c: Change): Difference[] {
-  if (c.verb === "deleted" || c.verb === "kept") return [];
-  if (c.verb === "created") {
-    const { apiVersion: _a, kind: _k, metadata: _m, status: _s, ...made } = c.object;
-    // Compare against empty top-level objects so that each field of spec gets its own line.
-    const trees = Object.entries(made).filter(([, v]) => v && typeof v === "object" && !Array.isArray(v));
-    return differences(Object.fromEntries(trees.map(([key]) => [key, {}])), made);
-  }
-  return c.previous ? differences(c.previous, c.object) : [];
-}
-
-function Value({ of, secret }: { of: unknown; secret: boolean }): JSX.Element {
-  return <>{secret ? "(secret)" : short(of)}</>;
-}
-
 function Fields({ change }: { change: Change }): JSX.Element {
   const all = useSignal(false);
-  const fields = useMemo(() => fieldsOf(change), [change]);
+  const fields = change.verb === "deleted" ? [] : (change.fields ?? []);
   const shown = all.value ? fields : fields.slice(0, FIELDS);
-  const secret = change.resource === "secrets" && change.group === "";
   return (
     <ul class="fields">
       {shown.map((d) => (
         <li key={d.path}>
           <code>{d.path}</code>
-          {d.before !== undefined && (
-            <del>
-              <Value of={d.before} secret={secret && /^(data|stringData)/.test(d.path)} />
-            </del>
-          )}
-          {d.after !== undefined && (
-            <ins>
-              <Value of={d.after} secret={secret && /^(data|stringData)/.test(d.path)} />
-            </ins>
-          )}
+          {d.before !== undefined && <del>{short(d.before)}</del>}
+          {d.after !== undefined && <ins>{short(d.after)}</ins>}
         </li>
       ))}
       {fields.length > shown.length && (
@@ -72,7 +47,7 @@ interface Undoing {
 function Changes({ changeLog, noise, named }: { changeLog: ChangeLog; noise: boolean; named: boolean }): JSX.Element {
   const undoing = useSignal<Undoing | null>(null);
   const changes = useMemo(
-    () => [...changeLog.changes].reverse().filter((c) => noise || c.verb !== "modified" || fieldsOf(c).length > 0),
+    () => [...changeLog.changes].reverse().filter((c) => noise || c.verb !== "modified" || c.fields?.length),
     [changeLog, noise],
   );
   const close = () => (undoing.value = null);
@@ -126,7 +101,7 @@ function useHistory(query: Record<string, string>, refreshKey: unknown): { chang
   const error = useSignal("");
   useEffect(() => {
     let wanted = true;
-    fetchHistory(query).then(
+    fetchChangedFields(query).then(
       (found) => wanted && ((changeLog.value = found), (error.value = "")),
       (e: Error) => wanted && (error.value = e.message),
     );

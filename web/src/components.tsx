@@ -75,6 +75,7 @@ export function Confirm(props: {
   title: string;
   action: string;
   danger?: boolean;
+  disabled?: boolean;
   close: () => void;
   run: () => Promise<void>;
   children: ComponentChildren;
@@ -104,7 +105,7 @@ export function Confirm(props: {
       )}
       <div class="buttons">
         <button onClick={props.close}>Cancel</button>
-        <button class={props.danger ? "danger" : "primary"} disabled={busy.value} onClick={run}>
+        <button class={props.danger ? "danger" : "primary"} disabled={busy.value || props.disabled} onClick={run}>
           {props.action}
         </button>
       </div>

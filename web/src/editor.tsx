@@ -11,10 +11,11 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { request } from "./api";
-import { kindOf, pathOf } from "./kinds";
+import { createAll, type Creation } from "./create";
+import { pathOf } from "./kinds";
 import type { ObjectProps } from "./object-props";
-import { revisionQuery, isHistorical, viewRevision, notify } from "./state";
-import { documentsOf, headOf, withoutManagedFields } from "./text";
+import { cluster, namespace as selectedNamespace, revisionQuery, isHistorical, viewRevision, notify } from "./state";
+import { withoutManagedFields } from "./text";
 
 const YAML = "application/yaml";
 const MANAGER = "fieldManager=skiff-page";
@@ -70,7 +71,7 @@ interface Review {
   text: string; // the YAML to submit
 }
 
-export default function Editor({ kind, doc }: ObjectProps): JSX.Element {
+function ObjectEditor({ kind, doc }: ObjectProps): JSX.Element {
   const loaded = useSignal("");
   const edited = useSignal("");
   // The initial editor content. Incrementing `round` recreates the editor; typing changes neither field.
@@ -165,42 +166,57 @@ export default function Editor({ kind, doc }: ObjectProps): JSX.Element {
   );
 }
 
-// Creates one or more objects with server-side apply.
-export function Create({ done }: { done: () => void }): JSX.Element {
-  const text = useSignal("");
-  const error = useSignal("");
-  const result = useSignal("");
-  const send = async (dryRun: boolean) => {
-    error.value = result.value = "";
-    const names: string[] = [];
-    for (const document of documentsOf(text.value)) {
-      const head = headOf(document);
-      const kind = kindOf(head.apiVersion, head.kind);
-      if (!kind) throw new Error(`Unknown kind "${head.kind}" in apiVersion "${head.apiVersion}".`);
-      if (!head.name) throw new Error(`${head.kind}: metadata.name is required.`);
-      const path = pathOf(kind, head.namespace || "default", head.name);
-      const query = dryRun ? `${MANAGER}&dryRun=All` : MANAGER;
-      await request(`${path}?${query}`, { method: "PATCH", type: "application/apply-patch+yaml", body: document });
-      names.push(`${head.kind} ${head.name}`);
-    }
-    if (!names.length) throw new Error("Enter at least one manifest.");
-    result.value = `${names.join(", ")}: ${dryRun ? "dry run succeeded" : "applied"}.`;
-    if (!dryRun) {
-      notify(result.value);
-      done();
-    }
-  };
-  const run = (dryRun: boolean) => send(dryRun).catch((e: Error) => (error.value = e.message));
+// The YAML of a Secret has its values, so it is loaded only on request.
+export default function Editor(shown: ObjectProps): JSX.Element {
+  const revealed = useSignal(false);
+  if (revealed.value || shown.kind.group !== "" || shown.kind.plural !== "secrets") return <ObjectEditor {...shown} />;
   return (
     <div class="editor">
       <div class="bar">
-        <span class="dim grow">{result.value || "Enter one or more YAML manifests."}</span>
-        <button onClick={() => run(true)}>Dry run</button>
-        <button class="primary" onClick={() => run(false)}>
-          Apply
+        <span class="dim grow">The YAML contains the values of this Secret.</span>
+        <button onClick={() => (revealed.value = true)}>Show</button>
+      </div>
+    </div>
+  );
+}
+
+export function Create(): JSX.Element {
+  const text = useSignal("");
+  const error = useSignal("");
+  const busy = useSignal(false);
+  const done = useSignal<{ results: Creation[]; verb: string } | null>(null);
+  const target = selectedNamespace.value || cluster.value.namespace || "default";
+  const run = async (dryRun: boolean) => {
+    busy.value = true;
+    error.value = "";
+    done.value = null;
+    try {
+      const query = `${MANAGER}&fieldValidation=Strict${dryRun ? "&dryRun=All" : ""}`;
+      done.value = { results: await createAll(text.value, target, query), verb: dryRun ? "would be created" : "created" };
+    } catch (e) {
+      error.value = (e as Error).message;
+    }
+    busy.value = false;
+  };
+  return (
+    <div class="editor">
+      <div class="bar">
+        <span class="dim grow">Enter manifests in YAML or JSON. Those without a namespace go to {target}.</span>
+        <button disabled={busy.value} onClick={() => run(true)}>
+          Dry run
+        </button>
+        <button class="primary" disabled={busy.value} onClick={() => run(false)}>
+          Create
         </button>
       </div>
       {error.value && <p class="error-message">{error.value}</p>}
+      <div class="results" role="status" tabIndex={done.value ? 0 : undefined}>
+        {done.value?.results.map((r) => (
+          <p class={r.error === undefined ? undefined : "error-message"}>
+            {r.subject}: {r.error ?? done.value!.verb}
+          </p>
+        ))}
+      </div>
       <Code text="" onText={(t) => (text.value = t)} />
     </div>
   );

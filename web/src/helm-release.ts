@@ -50,8 +50,16 @@ export async function decodeRelease(data: string): Promise<Release> {
       manifest: text(manifest),
     };
   } catch (e) {
-    throw new Error(`failed to decode the release: ${(e as Error).message || "invalid gzip data"}`);
+    // The message of a SyntaxError quotes the text.
+    const cause = e instanceof SyntaxError ? "invalid JSON" : (e as Error).message || "invalid gzip data";
+    throw new Error(`failed to decode the release: ${cause}`);
   }
+}
+
+// The description, if it is one of Helm's fixed phrases. Others, such as the error of an upgrade, can quote a Secret.
+export function harmlessDescription({ description }: Release): string {
+  const fixed = /^((Install|Upgrade|Uninstallation|Dry run) complete|Rollback to \d+|Initial install underway|Preparing upgrade|)$/;
+  return fixed.test(description) ? description : "(shown with the values)";
 }
 
 export function objectsOf(manifest: string): Head[] {

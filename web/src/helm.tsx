@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { getJson } from "./api";
 import { Empty, Page, Panel, State } from "./components";
-import { decodeRelease, objectsOf, type Release, toYaml } from "./helm-release";
+import { decodeRelease, harmlessDescription, objectsOf, type Release, toYaml } from "./helm-release";
 import { kindOf } from "./kinds";
 import { Rows } from "./rows";
 import { type Doc, type Live, useLive } from "./live";
@@ -55,7 +55,7 @@ function useReleases<T>(records: Row[], reduce: (release: Release) => T): (recor
 
 // One row for each record. `first` gives the leading cells.
 function useRows(records: Row[], first: (record: Row) => Row["cells"]): Row[] {
-  const summaryOf = useReleases(records, (r) => [r.chart, r.chartVersion, r.appVersion, r.description]);
+  const summaryOf = useReleases(records, (r) => [r.chart, r.chartVersion, r.appVersion, harmlessDescription(r)]);
   return records.map((record) => {
     const summary = summaryOf(record) ?? ["", "", "", ""];
     const details = summary instanceof Error ? ["", "", "", summary.message] : summary;
@@ -125,7 +125,7 @@ function Revision({ record }: { record: Row }): JSX.Element {
             <dt>Deployed</dt>
             <dd>{age(release.updated, now.value)} ago</dd>
             <dt>Description</dt>
-            <dd>{release.description}</dd>
+            <dd>{revealed.value ? release.description : harmlessDescription(release)}</dd>
           </dl>
         </Panel>
         <Panel title="Objects" side={release.objects.length} class="routes">

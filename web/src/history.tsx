@@ -7,7 +7,7 @@ import { findKind } from "./kinds";
 import type { Doc } from "./live";
 import { Confirm } from "./components";
 import { isHistorical, viewRevision, viewTime, namespace, notify } from "./state";
-import { clock } from "./text";
+import { clock, type Difference } from "./text";
 
 export interface Change {
   revision: number;
@@ -20,8 +20,9 @@ export interface Change {
   plural: string; // alias of `resource`, so that linkToObject accepts a Change
   name: string;
   namespace: string;
-  object: Doc;
+  object: Doc; // only the metadata that identifies it
   previous?: Doc;
+  fields?: Difference[]; // from fetchChangedFields()
 }
 
 export interface ChangeLog {
@@ -30,21 +31,24 @@ export interface ChangeLog {
   changes: Change[];
 }
 
-// With `objects: "heads"` in the query, the server omits object bodies.
-export async function fetchHistory(query: Record<string, string>): Promise<ChangeLog> {
-  const changeLog = await getJson<ChangeLog>("/skiff/v1/history?" + new URLSearchParams(query));
-  const last = new Map<string, Doc>();
+function completed(changeLog: ChangeLog): ChangeLog {
   for (const c of changeLog.changes) {
     c.plural = c.resource;
     c.name = c.object.metadata.name;
     c.namespace = c.object.metadata.namespace ?? "";
-    const key = `${c.group}/${c.resource}/${c.namespace}/${c.name}`;
-    if (!c.previous && c.verb !== "created") c.previous = last.get(key);
     // With finalizers, the user's deletion only sets this field, and a controller removes the object.
     if (c.verb === "modified" && c.previous && c.object.metadata.deletionTimestamp && !c.previous.metadata.deletionTimestamp) c.verb = "deleted";
-    last.set(key, c.object);
   }
   return changeLog;
+}
+
+async function fetchHeads(query: Record<string, string>): Promise<ChangeLog> {
+  return completed(await getJson<ChangeLog>("/skiff/v1/history?" + new URLSearchParams({ ...query, objects: "heads" })));
+}
+
+// `skiff open` computes the differences as `skiff history` does, so the values of Secrets never reach the page.
+export async function fetchChangedFields(query: Record<string, string>): Promise<ChangeLog> {
+  return completed(await callDashboard<ChangeLog>("history", { query: new URLSearchParams(query).toString() }));
 }
 
 // False for status-only updates, which do not increment the generation.
@@ -80,7 +84,7 @@ const MAX_CHANGES = 1500;
 // Fetches the changes since the previous call.
 async function readRecent(): Promise<void> {
   const { revision, changes } = all.value;
-  const fresh = await fetchHistory({ objects: "heads", limit: String(MAX_CHANGES), after: String(revision) });
+  const fresh = await fetchHeads({ limit: String(MAX_CHANGES), after: String(revision) });
   hasHistory.value = true;
   if (fresh.revision === revision) return;
   const kept = changes.filter((c) => c.revision > fresh.compacted);
@@ -103,7 +107,13 @@ export function selectRevision(change: { revision: number; time: string } | null
   viewTime.value = change?.time ?? "";
 }
 
-// Undo dialog, with a dry-run preview.
+interface Preview {
+  text: string;
+  refusals: string[];
+  plan: string; // identifies the changes; "" if they cannot all be made
+}
+
+// Undo dialog. It applies the changes of its preview, or none.
 export function Undo(props: {
   resource?: string; // such as "deployments.apps"; omit for the whole namespace
   name?: string;
@@ -111,7 +121,7 @@ export function Undo(props: {
   revision: number;
   close: () => void;
 }): JSX.Element {
-  const plan = useSignal<{ text: string; refusals: string[] } | null>(null);
+  const plan = useSignal<Preview | null>(null);
   const error = useSignal("");
   const params = {
     resource: props.resource ?? "",
@@ -119,26 +129,34 @@ export function Undo(props: {
     namespace: props.namespace,
     revision: props.revision,
   };
-  useEffect(() => {
-    callDashboard<{ text: string; refusals: string[] }>("undo", { ...params, dryRun: true }).then(
+  const preview = () => {
+    plan.value = null;
+    callDashboard<Preview>("undo", { ...params, dryRun: true }).then(
       (found) => (plan.value = found),
       (e: Error) => (error.value = e.message),
     );
-  }, []);
+  };
+  useEffect(preview, []);
   const run = async () => {
-    const done = await callDashboard<{ changes: number; refusals: string[] }>("undo", params);
+    const done = await callDashboard<{ changes: number }>("undo", { ...params, plan: plan.value!.plan }).catch((e: Error) => {
+      preview();
+      throw e;
+    });
     selectRevision(null);
-    if (done.refusals.length) throw new Error(done.refusals.join("\n"));
     notify(done.changes ? "Undone. You can revert this from the history." : "No changes were needed.");
   };
   const what = props.name ? `${props.name}` : `everything in ${props.namespace}`;
   return (
-    <Confirm title={`Undo ${what}`} action="Undo" close={props.close} run={run}>
+    <Confirm title={`Undo ${what}`} action="Undo" disabled={!plan.value?.plan} close={props.close} run={run}>
       {error.value && <p class="error-message">{error.value}</p>}
       {!plan.value && !error.value && <p class="dim">Running a dry run…</p>}
       {plan.value && (
         <>
-          <p>These changes will be applied{props.revision ? ` to restore revision ${props.revision}` : ""}:</p>
+          {plan.value.plan ? (
+            <p>These changes will be applied{props.revision ? ` to restore revision ${props.revision}` : ""}:</p>
+          ) : (
+            <p>Not everything can be restored. The command skiff undo can restore the rest.</p>
+          )}
           <pre class="plan" tabIndex={0}>{plan.value.text.replaceAll(" (dry run)", "")}</pre>
           {plan.value.refusals.map((r) => (
             <p class="error-message" key={r}>

@@ -25,7 +25,7 @@ import "./style.css";
 const Metrics = lazy(() => import("./metrics"));
 const Create = lazy(async () => {
   const editor = await import("./editor");
-  return { default: () => <editor.Create done={() => history.back()} /> };
+  return { default: editor.Create };
 });
 
 function New(): JSX.Element {

@@ -121,6 +121,22 @@ function Data({ doc }: { doc: Doc }): JSX.Element | null {
   );
 }
 
+// Tools keep copies of a Secret's values in its annotations.
+function Annotations({ notes, secret }: { notes: [string, string][]; secret: boolean }): JSX.Element {
+  const revealed = useSignal(false);
+  const hidden = secret && !revealed.value;
+  return (
+    <Fact name="Annotations">
+      {notes.map(([key, value]) => (
+        <code key={key} title={hidden ? undefined : value}>
+          {hidden ? key : `${key}=${short(value, 60)}`}
+        </code>
+      ))}
+      {hidden && <button onClick={() => (revealed.value = true)}>Reveal annotations</button>}
+    </Fact>
+  );
+}
+
 export function Summary(shown: ObjectProps): JSX.Element {
   const { kind, doc } = shown;
   const facts = useFacts(shown);
@@ -156,15 +172,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
                   ))}
                 </Fact>
               )}
-              {notes.length > 0 && (
-                <Fact name="Annotations">
-                  {notes.map(([key, value]) => (
-                    <code key={key} title={value}>
-                      {key}={short(value, 60)}
-                    </code>
-                  ))}
-                </Fact>
-              )}
+              {notes.length > 0 && <Annotations notes={notes} secret={!kind.group && kind.plural === "secrets"} />}
             </dl>
           </Panel>
           <Conditions doc={doc} />

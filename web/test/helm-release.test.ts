@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { decodeRelease, objectsOf, toYaml } from "../src/helm-release";
+import { decodeRelease, harmlessDescription, objectsOf, toYaml } from "../src/helm-release";
 
 const stored = (text: string) => btoa(gzipSync(text).toString("base64"));
 
@@ -16,6 +16,13 @@ test("a hostile release cannot freeze the page", async () => {
   assert.equal(objectsOf("\n".repeat(1e6) + `kind: a${" ".repeat(1e6)}b\nmetadata: {name: c}`).length, 1);
   assert.throws(() => objectsOf("a\n---\n".repeat(20_000)), /more than/);
   assert.equal((await decodeRelease(stored(JSON.stringify({ info: { description: "a".repeat(1e6) } })))).description.length, 1000);
+});
+
+test("neither an error nor a description quotes the values", async () => {
+  await assert.rejects(decodeRelease(stored('{"word": marlin}')), { message: "failed to decode the release: invalid JSON" });
+  const shown = async (description: string) => harmlessDescription(await decodeRelease(stored(JSON.stringify({ info: { description } }))));
+  assert.equal(await shown("Rollback to 2"), "Rollback to 2");
+  assert.doesNotMatch(await shown('Upgrade "db" failed: cannot patch: {"word":"marlin"}'), /marlin/);
 });
 
 test("values keep their types in YAML", () => {

@@ -12,10 +12,14 @@
 #include "open_forwards.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/api/stored_json.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"
+#include "skiff/features/history/changed_fields.hpp"
 #include "skiff/features/history/undo.hpp"
+#include "skiff/features/kubectl/manifest_text.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
@@ -40,7 +44,7 @@ struct OpenArguments {
 
 // The arguments of the calls below. Each uses some of them.
 struct CallArguments {
-  std::string resource, ns, name, context;
+  std::string resource, ns, name, context, plan, query, text;
   std::int64_t revision = 0, port = 0;
   bool service = false, stop = false, dry_run = false;
 
@@ -49,6 +53,9 @@ struct CallArguments {
     f("namespace", ns);
     f("name", name);
     f("context", context);
+    f("plan", plan);
+    f("query", query);
+    f("text", text);
     f("revision", revision);
     f("port", port);
     f("service", service);
@@ -56,6 +63,22 @@ struct CallArguments {
     f("dryRun", dry_run);
   }
 };
+
+// Each document of `text`, with what the page needs to send it. It stays text, because the browser
+// would round large numbers.
+Result<Value> split_manifests(std::string_view text) {
+  SKIFF_TRY(const std::vector<Value> documents, kubectl::parse_manifests(text));
+  Value out = Value::array();
+  for (const Value& document : documents) {
+    const api::metav1::PartialObjectMetadata object(document);
+    out.push_back(Value::object({{"apiVersion", object.api_version()},
+                                 {"kind", object.kind()},
+                                 {"name", object.metadata().name()},
+                                 {"namespace", object.metadata().namespace_()},
+                                 {"json", api::to_json(document)}}));
+  }
+  return out;
+}
 
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
@@ -73,6 +96,8 @@ class DashboardBackend {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "traffic") co_return co_await traffic(request.ns);
+    if (name == "history") co_return co_await changes(request.query);
+    if (name == "manifests") co_return split_manifests(request.text);
     if (name == "undo") co_return co_await undo(std::move(request));
     if (name == "forwards") co_return forwards_.list();
     if (name == "forward") co_return co_await forward(std::move(request));
@@ -166,13 +191,23 @@ class DashboardBackend {
         {{"problems", std::move(problems)}, {"untested", api::encode_record(report.untested)}});
   }
 
+  Task<Result<Value>> changes(std::string query) {
+    http::ClientRequest request{
+        .url = "/skiff/v1/history?" + query, .timeout = 1min, .max_body = api::kMaxListBytes};
+    request.headers.add("Skiff-Allow-Stale", "true");  // as for the page's own reads
+    SKIFF_CO_TRY(const Value response,
+                 cmdutil::json_of(co_await client_->request(std::move(request))));
+    co_return history::with_changed_fields(response);
+  }
+
   Task<Result<Value>> undo(CallArguments request) {
-    history::UndoRequest undo_request{request.resource, request.name, request.ns, request.revision,
-                                      request.dry_run};
+    history::UndoRequest undo_request{request.resource, request.name,    request.ns,
+                                      request.revision, request.dry_run, request.plan};
     SKIFF_CO_TRY(const history::UndoReport report,
                  co_await history::undo(env_, client_->access(), std::move(undo_request)));
     co_return Value::object({{"text", report.text},
                              {"changes", report.changes},
+                             {"plan", report.plan},
                              {"refusals", api::encode_record(report.rejections)}});
   }
 

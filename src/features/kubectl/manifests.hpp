@@ -1,14 +1,13 @@
 // The input of -f: files, directories, patterns, URLs and standard input.
 #pragma once
 
+#include "skiff/features/kubectl/manifest_text.hpp"
 #include "skiff/features/kubectl/session.hpp"
 
 namespace skiff::kubectl {
 
 inline constexpr std::size_t kMaxManifestBytes = 256U << 20U;
 
-// The documents of YAML or JSON text, with the items of lists in place of the lists.
-Result<std::vector<api::Value>> parse_manifests(std::string_view text);
 // The documents of a file, a directory or a pattern, in the order of the paths. Blocks.
 Result<std::vector<api::Value>> read_manifests(const std::string& path, bool recursive);
 

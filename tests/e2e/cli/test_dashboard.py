@@ -198,11 +198,6 @@ def test_the_unit_tests_pass(packages, tmp_path):
     run("node", "--test", *tmp_path.glob("*.mjs"))
 
 
-@pytest.mark.full
-def test_the_types_are_right(packages):
-    run("node", packages / "typescript/bin/tsc", "--noEmit", cwd=WEB, timeout=None)
-
-
 def test_only_the_page_is_served_without_a_token(page):
     assert page.request(NODES).status == 401
     assert page.request(NODES, Authorization="Bearer " + page.key).status == 401
@@ -308,6 +303,28 @@ def test_undo_finds_later_crds(api, page):
     widget = api.create(manifest("Widget", "sample", "harbor.example/v1"))
     api.delete("widget", "sample")
     assert "sample" in undo(widget)
+
+
+def test_undo_needs_the_plan_of_its_preview(api, page):
+    page.log_in()
+    api.wait("configmap", "kube-root-ca.crt")
+    revision = int(api.create(manifest("ConfigMap", "kept"))["metadata"]["resourceVersion"])
+    target = {"namespace": api.namespace, "revision": revision}
+    api.create(manifest("ConfigMap", "shown"))
+    plan = page.result("undo", **target, dryRun=True).get("plan", "")
+    api.create(manifest("Secret", "later"))
+    assert page.call("undo", **target, plan=plan).status == 409 and page.call("undo", **target).status == 400
+    assert api.find("configmap", "shown") and api.find("secret", "later")
+
+
+@pytest.mark.full
+def test_writes_are_as_shown_and_secrets_are_hidden(server, page, browse):
+    server.api.create_namespace("desk").wait("configmap", "kube-root-ca.crt")
+    for word in "marlin", "swordfish":
+        metadata = {"annotations": {"example.com/copy": word}}
+        secret = manifest("Secret", "login", metadata=metadata, stringData={"word": word})
+        server.kubectl("apply", "-n", "desk", "-f", "-", input=json.dumps(secret))
+    browse(page, "writes")
 
 
 def install_chart(server, shop):

@@ -1,9 +1,10 @@
 // Every flow of the page in Chromium: flows.mjs WEB CHROMIUM PROFILE LINK. Exit code 1 when one fails; the screenshots of failures
-// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader", "routes" or "local".
+// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader", "routes", "writes" or "local".
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { writeFlows } from "./write_flows.mjs";
 
 const [web, executablePath, profile, link, only = ""] = process.argv.slice(2);
 const { chromium } = await import(pathToFileURL(join(web, "node_modules/playwright-core/index.mjs")).href);
@@ -532,7 +533,8 @@ const ofLocalClusters = {
 };
 
 let failed = 0;
-const chosen = Object.entries({ reader: asReader, routes: ofRoutes, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
+const ofWrites = writeFlows({ page, link, open, see, confirm });
+const chosen = Object.entries({ reader: asReader, routes: ofRoutes, writes: ofWrites, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
 for (const [name, flow] of chosen) {
   try {
     await flow();
