@@ -22,6 +22,8 @@ struct HistoryOptions {
   std::int64_t limit = 20;        // 0: all changes
   std::optional<WallTime> since;  // none: the whole history
   bool show_all = false;  // also changes to status and system metadata, and those by controllers
+  bool erase = false;
+  bool assume_yes = false;  // the erasure may discard the history of all objects
 };
 struct UndoOptions {
   // At most one of the first four is given.
@@ -37,6 +39,7 @@ struct UndoOptions {
 };
 
 Task<Result<int>> run_history(Session* session, HistoryOptions options);
+Task<Result<int>> run_erase(Session* session, HistoryOptions options);
 Task<Result<int>> run_undo(Session* session, UndoOptions options);
 
 // The one object that TYPE NAME or TYPE/NAME in `arguments` names; with `allow_type_only` also

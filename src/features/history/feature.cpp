@@ -2,8 +2,11 @@
 #include "skiff/features/history/feature.hpp"
 
 #include "commands.hpp"
+#include "erasure.hpp"
 #include "history_route.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
+#include "skiff/lib/base/supervisor.hpp"
+#include "skiff/program/daemon/node_options.hpp"
 #include "undo_admission.hpp"
 
 namespace skiff::history {
@@ -23,8 +26,20 @@ class HistoryFeature final : public Feature {
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
     api.routes.push_back(history_route(server.registry));
     api.admission_plugins.push_back(make_undo_plugin(server.registry.store()));
+    api.routes.push_back(eraser_.emplace(server.registry, server.options.node_name).route());
     return {};
   }
+
+  Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
+    supervise(server.env, "history", group,
+              [this](TaskGroup& tasks) { tasks.spawn("history erasure", eraser_->run()); });
+    return {};
+  }
+
+  void stop_server() override { eraser_.reset(); }
+
+ private:
+  std::optional<Eraser> eraser_;
 };
 
 }  // namespace

@@ -19,7 +19,8 @@ constexpr const char* kHistoryUsage =
     "usage: skiff history                                   show changes in the whole cluster\n"
     "       skiff history -n NAMESPACE                      show changes in a namespace\n"
     "       skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
-    "resource type\n\n"
+    "resource type\n"
+    "       skiff history secret NAME --erase               erase a deleted Secret's values\n\n"
     "Changes that only affect status or system metadata are hidden; --all shows them. Times are "
     "in UTC.\n";
 constexpr const char* kUndoUsage =
@@ -189,7 +190,19 @@ Result<int> history_main(cmdutil::CommandLine& line) {
            cmdutil::AtLeast<std::int64_t>{0});
   line.add("all", &options.show_all, "",
            "include changes to status and system metadata, and changes by controllers and nodes");
+  line.add("erase", &options.erase, "",
+           "remove a deleted Secret from the history of all servers; this cannot be undone");
+  line.add("yes", &options.assume_yes, "",
+           "with --erase and etcd, accept that the history of all objects is discarded", 'y');
   SKIFF_TRY(request.arguments, line.parse(kHistoryUsage, {0, cmdutil::CommandLine::kUnlimited}));
+  if (options.assume_yes && !options.erase) return bad_request("--yes needs --erase");
+  if (options.erase) {
+    for (const char* flag : {"all-namespaces", "since", "output", "limit", "all"}) {
+      if (line.given(flag)) return bad_request(fmt::format("--erase excludes --{}", flag));
+    }
+    if (request.arguments.empty()) return line.usage_error();
+    return kubectl::run_verb(std::move(request), [&](Session* s) { return run_erase(s, options); });
+  }
   if (request.arguments.empty() && request.ns.empty()) request.all_namespaces = true;
   if (line.given("since") && !line.given("limit")) options.limit = 0;
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_history(s, options); });

@@ -1,6 +1,7 @@
 #include "undo_plan.hpp"
 
 #include "diff.hpp"
+#include "erasure.hpp"
 #include "restore_order.hpp"
 #include "restore_owners.hpp"
 #include "restore_removals.hpp"
@@ -115,6 +116,25 @@ Task<std::string> deleted_crd_warnings(Session* s, std::int64_t revision) {
     out += name + " cannot be restored, if there were any: first run skiff undo crd " + name + "\n";
   }
   co_return out;
+}
+
+// A Secret that is missing at the plan's revision only because it was erased is not a newer object.
+Task<Result<void>> leave_erased_secrets(Session* s, std::vector<ResourceObject>* live,
+                                        UndoPlan* plan) {
+  const Result<Value> document = co_await read_document(
+      s, fmt::format("{}?namespace={}", kErasuresPath, http::percent_encode(s->ns)));
+  // A server of 0.2.0 does not know the path.
+  if (!document && document.error().code != Code::forbidden) co_return document.error();
+  if (!document || document->is_null()) co_return Result<void>();
+  SKIFF_CO_TRY(const ErasedSecrets erased, api::decode_record<ErasedSecrets>(*document));
+  for (const auto& secret : erased.revisions) {
+    if (secret.second <= plan->revision) continue;
+    plan->notes += "secret/" + one_word(secret.first) + " is left as it is: it was erased\n";
+    std::erase_if(*live, [&](const ResourceObject& d) {
+      return d.resource->is("", "secrets") && ObjectView(d.object).name() == secret.first;
+    });
+  }
+  co_return Result<void>();
 }
 
 // Whether the user may bind a Role is known only once it exists.
@@ -289,6 +309,7 @@ Task<Result<void>> plan_namespace(Session* s, NamespaceGoal goal, UndoPlan* plan
     std::ranges::move(cluster_scoped.replacements, std::back_inserter(live.objects));
   }
   plan->notes += earlier.warnings;
+  SKIFF_CO_CHECK(co_await leave_erased_secrets(s, &live.objects, plan));
   plan->steps = plan_restore(earlier.objects, live.objects);
   if (goal == NamespaceGoal::recreate_missing) {
     std::erase_if(plan->steps,
