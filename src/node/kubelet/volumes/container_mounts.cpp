@@ -166,6 +166,7 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     config.rootfs = rootfs;
     for (runtime::Mount& mount : config.mounts)
       SKIFF_CHECK(apply_shared_paths(shared, data_dir, mount));
+    protect_read_only_paths(shared, config.mounts);
     return make_nested_mounts(from_api, in_memory, std::move(config), usage);
   };
   SKIFF_CO_TRY(

@@ -1,6 +1,7 @@
 #include "volumes/shared_paths.hpp"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -78,6 +79,41 @@ Result<void> apply_shared_paths(const SharedPaths& shared, const std::string& da
   const bool is_shared = is_in_mount(shared.writable, prefix) && !prefix.starts_with(data_dir);
   if (has_shared_below || is_shared) mount.recursive_read_only = true;
   return {};
+}
+
+void protect_read_only_paths(const SharedPaths& shared, std::vector<runtime::Mount>& mounts) {
+  if (shared.read_only.empty()) return;
+  const auto inside = [](const runtime::Mount& mount) -> std::string {
+    return (std::filesystem::path("/") / mount.container_path / "").lexically_normal();
+  };
+  std::vector<runtime::Mount> added;
+  for (runtime::Mount& mount : mounts) {
+    // A mount below a bidirectional one would reach the node. Such a container is privileged.
+    if (mount.read_only || mount.propagation == runtime::Propagation::bidirectional) continue;
+    const std::string prefix = resolved_prefix(mount.host_path + "/" + mount.sub_path);
+    for (const std::string& point : shared.read_only) {
+      const std::string top = mount_point_prefix(point);
+      if (!prefix.starts_with(top) && !top.starts_with(prefix)) continue;
+      if (::access(top.c_str(), W_OK) != 0) continue;
+      if (prefix.starts_with(top)) {
+        // The user may have shared a writable folder in it.
+        mount.read_only |= std::ranges::none_of(shared.writable, [&](const std::string& folder) {
+          const std::string below = mount_point_prefix(folder);
+          return below.starts_with(top) && prefix.starts_with(below);
+        });
+        continue;
+      }
+      const std::string target = inside(mount) + top.substr(prefix.size());
+      const auto hides_it = [&](const runtime::Mount& other) {
+        return inside(other).size() > inside(mount).size() && target.starts_with(inside(other));
+      };
+      if (std::ranges::any_of(mounts, hides_it)) continue;
+      added.push_back({.container_path = target.substr(0, target.size() - 1),
+                       .host_path = top.substr(0, top.size() - 1),
+                       .read_only = true});
+    }
+  }
+  mounts.insert(mounts.end(), added.begin(), added.end());
 }
 
 }  // namespace skiff::kubelet

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "common/api_types.hpp"
 #include "skiff/lib/base/result.hpp"
@@ -20,5 +21,9 @@ Result<void> prepare_host_path(const SharedPaths& shared, corev1::HostPathVolume
 // it. Within the node's own `data_dir`, other mounts keep upstream's meaning of readOnly.
 Result<void> apply_shared_paths(const SharedPaths& shared, const std::string& data_dir,
                                 runtime::Mount& mount);
+
+// Keeps a container's `mounts` from writing to those SharedPaths::read_only that the node itself
+// can write to. Adds a mount for each one that is below a writable volume.
+void protect_read_only_paths(const SharedPaths& shared, std::vector<runtime::Mount>& mounts);
 
 }  // namespace skiff::kubelet
