@@ -21,7 +21,7 @@ class EgressProxy {
               std::uint16_t registry_port);
   void start();
   Task<void> stop();  // before the destructor
-  // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
+  // Sets the ports of the host's loopback interface that new connections of pods may reach.
   void allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports);
   // Redirects the nodes' pulls from these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
@@ -38,7 +38,8 @@ class EgressProxy {
   Task<void> receive_syns();
   Task<void> complete_handshake(SynGate::Syn syn, Shares::Lease lease);
   Task<void> expire_handshakes();
-  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
+  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint from,
+                                                 asio::ip::tcp::endpoint to);
   Task<void> accept(asio::ip::tcp::acceptor* listener, bool is_dns);
   Task<void> forward_tcp_query(TcpSocket inside);
   Task<void> serve_dns();

@@ -72,7 +72,6 @@ def test_an_ingress_reaches_an_allowed_port(api, ports):
 
 def test_an_ingress_stays_off_the_loopback_interface(user, api, ports):
     address = re.search(r"(\S+) host.localhost", on_node(api, "cat /etc/hosts"))[1]
-    assert '"address"' in on_node(api, f"wget -qO- http://{address}:6379/")
     for name, host in ("address", address), ("name", "host.localhost"):
         api.create(*external(name, host, 6379))
         api.create(*external("auth-" + name, "host.skiff.internal", 5432, {"auth-url": f"http://{host}:6379/"}))
@@ -80,6 +79,11 @@ def test_an_ingress_stays_off_the_loopback_interface(user, api, ports):
             host, lambda: any(f"name={host} " in line and "not allowed" in line for line in user.log().splitlines())
         )
         wait_for("errors", lambda: [fetch(ports["ingress"], Host=n) for n in (name, "auth-" + name)] == [503, 500])
+
+
+def test_a_pod_with_the_nodes_network_reaches_only_allowed_ports(api):
+    assert '"address"' in on_node(api, "wget -qO- http://host.localhost:5432/")
+    assert "refused" in on_node(api, "wget -qO- http://host.localhost:6379/")
 
 
 def test_the_registry_accepts_root(ports):
