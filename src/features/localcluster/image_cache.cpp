@@ -1,5 +1,6 @@
 #include "image_cache.hpp"
 
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -25,6 +26,24 @@ constexpr const char* kCacheDirectory = ".image-cache";  // no cluster can have 
 constexpr const char* kDefaultCacheLimit = "10Gi";
 constexpr int kCacheIsBusy = 2;  // an exit code
 
+bool is_own(const std::string& path) {
+  struct stat status {};
+  return ::stat(path.c_str(), &status) == 0 && status.st_uid == ::geteuid();
+}
+
+// Each user of the directory `clusters` has a cache, because the layers' owners differ. It is found
+// by its owner, which also works in a user namespace.
+ImageCache own_cache_in(const std::filesystem::path& clusters) {
+  const std::string first = clusters / kCacheDirectory;
+  if (is_own(first)) return ImageCache(first);
+  for (const std::string& name : files::list_or_empty(clusters)) {
+    if (name.starts_with(kCacheDirectory + std::string("-of-")) && is_own(clusters / name))
+      return ImageCache(clusters / name);
+  }
+  return ImageCache(cmdutil::path_exists(first) ? fmt::format("{}-of-{}", first, ::geteuid())
+                                                : first);
+}
+
 std::string limit_path(const ImageCache& cache) { return cache.root() + "/limit"; }
 
 Result<api::Quantity> parse_cache_limit(std::string_view text) {
@@ -46,6 +65,7 @@ Result<std::vector<cmdutil::LocalCluster>> clusters_beside(const ImageCache& cac
   std::vector<cmdutil::LocalCluster> out;
   for (const std::string& name : names) {
     const auto cluster = cmdutil::LocalCluster::at(parent / name);
+    if (!is_own(cluster.directory())) continue;
     if (cluster.exists() || cmdutil::path_exists(cluster.file("node-1/images")))
       out.push_back(cluster);
   }
@@ -159,7 +179,7 @@ Result<void> run_cache_command(const ImageCache& cache, const std::vector<std::s
 }  // namespace
 
 ImageCache image_cache_of(const cmdutil::LocalCluster& cluster) {
-  return ImageCache(std::filesystem::path(real_directory(cluster)).parent_path() / kCacheDirectory);
+  return own_cache_in(std::filesystem::path(real_directory(cluster)).parent_path());
 }
 
 Result<std::vector<std::string>> stores_in(const std::string& directory) {
@@ -193,8 +213,7 @@ Result<int> cache_main(cmdutil::CommandLine& line) {
       line.parse_subcommand(
           usage,
           {{"status", {0}}, {"prune", {0}}, {"limit", {1}}, {"export", {1}}, {"import", {1}}}));
-  SKIFF_CHECK(
-      run_cache_command(ImageCache(cmdutil::clusters_directory() + "/" + kCacheDirectory), words));
+  SKIFF_CHECK(run_cache_command(own_cache_in(cmdutil::clusters_directory()), words));
   return 0;
 }
 
