@@ -205,13 +205,14 @@ Result<int> delete_named(const std::string& name) {
   // Unlike skiff down, kind selects no other context, which the rest of a script would then use.
   for (const cmdutil::AddedContext& added : settings.contexts) {
     if (::access(added.kubeconfig.c_str(), F_OK) != 0) continue;
-    (void)cmdutil::change_kubeconfig(
-        added.kubeconfig, [&](api::Value& config) {  // down reports errors
-          const auto own = cluster->read_kubeconfig();
-          if (!own || !cmdutil::is_current_cluster(config, *own)) return false;
-          api::edit<api::clientcmdv1::Config>(config).set_current_context("");
-          return true;
-        });
+    (void)cmdutil::change_kubeconfig(added.kubeconfig,
+                                     [&](api::Value& config) {  // down reports errors
+                                       const auto own = cluster->read_kubeconfig();
+                                       if (!own || !cmdutil::is_current_cluster(config, *own))
+                                         return false;
+                                       cmdutil::select_no_context(config, added.kubeconfig);
+                                       return true;
+                                     });
   }
   return run_skiff(localcluster::down_main, {"--yes", name});
 }

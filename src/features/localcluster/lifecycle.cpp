@@ -147,12 +147,19 @@ bool belongs_to_sudo_user(const cmdutil::LocalCluster& cluster) {
   return !cluster.directory().starts_with(cmdutil::clusters_directory());
 }
 
+// Such a cluster is deleted only by its name.
+bool belongs_to_other_user(const cmdutil::LocalCluster& cluster) {
+  struct stat status {};
+  return belongs_to_sudo_user(cluster) || ::stat(cluster.directory().c_str(), &status) != 0 ||
+         status.st_uid != ::geteuid();
+}
+
 // The cluster that `skiff down` means without a name. The current context says nothing about that:
 // any other command may have changed it.
 Result<cmdutil::LocalCluster> only_candidate(const std::string& kubeconfig) {
   std::vector<cmdutil::LocalCluster> found = cmdutil::LocalCluster::all();
   std::erase_if(found, [&](const cmdutil::LocalCluster& c) {
-    return belongs_to_sudo_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
+    return belongs_to_other_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
   });
   const auto current = cmdutil::ClusterSelector{"", "", kubeconfig, ""}.select_local();
   // Either there is none, or the user may mean a cluster of root.
@@ -202,7 +209,7 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
   if (all) {
     out.clusters = cmdutil::LocalCluster::all();
-    if (removes) std::erase_if(out.clusters, belongs_to_sudo_user);
+    if (removes) std::erase_if(out.clusters, belongs_to_other_user);
     return out;
   }
   if (names.empty() && !selector.cluster.empty())
@@ -314,7 +321,11 @@ Result<int> down_main(cmdutil::CommandLine& line) {
   Result<int> code = run_on_clusters(
       line, "usage: skiff down [NAME...]      delete a local cluster and all its data", "deleted",
       down, LifecycleAction::remove);
-  if (const std::string now = current_context(); !now.empty() && now != before) {
+  const std::string now = current_context();
+  if (now == before) return code;
+  if (now.empty() || now == cmdutil::kNoContext) {
+    print_out("kubectl now has no context; choose one with kubectl config use-context.\n");
+  } else {
     print_out("kubectl now uses the context {}.\n", now);
   }
   return code;

@@ -1,11 +1,11 @@
 #include "skiff/program/cmdutil/user_kubeconfig.hpp"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
 #include <filesystem>
 
 #include "skiff/api/editors/clientcmd.hpp"
-#include "skiff/lib/base/print.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -27,36 +27,24 @@ void mark_as_root_cluster(Value& server_config, const std::string& name) {
   }
 }
 
-// Returns the context that was current in the file `path` before skiff added its own.
-std::string context_before(const std::string& path, const Value& config) {
-  const auto& current = clientcmdv1::Config(config).current_context();
-  const std::optional<LocalCluster> cluster = LocalCluster::current(config);
-  if (!cluster) return current;
-  const auto settings = cluster->settings();
-  if (!settings) return "";
-  for (const AddedContext& added : settings->contexts) {
-    if (added.kubeconfig == path && added.name == current) return added.previous_context;
-  }
-  return current;
-}
-
-// The context that replaces a removed one: that of the running local cluster that was used last,
-// so that kubectl does not turn to a remote cluster unasked, else the one from before `skiff up`,
-// else that of a stopped local cluster.
-std::string next_context(const AddedContext& removed) {
+// The context in `config` that replaces a removed one: that of the local cluster that was used
+// last, preferably a running one, or "". kubectl never turns to any other cluster unasked.
+std::string next_context(const AddedContext& removed, Value config) {
   std::tuple<bool, fs::file_time_type, std::string> best{false, fs::file_time_type::min(), ""};
   for (const LocalCluster& cluster : LocalCluster::all()) {
     const auto settings = cluster.settings();
-    if (!settings) continue;
+    const auto own = cluster.read_kubeconfig();
+    if (!settings || !own) continue;
     std::error_code ec;
     const auto used = fs::last_write_time(cluster.file("cluster.yaml"), ec);
     for (const AddedContext& added : settings->contexts) {
       if (added.kubeconfig != removed.kubeconfig || added.name == removed.name) continue;
+      api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
+      if (!is_current_cluster(config, *own)) continue;  // the name now means another cluster
       best = std::max(best, std::tuple(cluster.supervisor() != 0, used, added.name));
     }
   }
-  const auto& [running, used, name] = best;
-  return running || removed.previous_context.empty() ? name : removed.previous_context;
+  return std::get<std::string>(best);
 }
 
 // `server_config` with the CA that it had when `added` was written to `config`. A restored snapshot
@@ -72,14 +60,32 @@ Value with_recorded_ca(Value server_config, const Value& config, const AddedCont
   return server_config;
 }
 
-// Removes the entries called `name`, unless add_context() can update them.
-void free_context_name(Value& config, const Value& server_config, const std::string& name) {
-  if (Value tried = config; add_context(tried, server_config, name) == name) return;
-  print_err("warning: replacing the context {} of another cluster\n", name);
-  for (const char* list : {"clusters", "users", "contexts"}) {
+constexpr const char* kEntryLists[] = {"clusters", "users", "contexts"};
+
+Error context_in_use(const std::string& name) {
+  return {Code::already_exists,
+          fmt::format("the kubeconfig has entries named {0} for another cluster; choose another "
+                      "name or --kubeconfig, or if that cluster is gone, run kubectl config "
+                      "delete-context {0}, and the same with delete-cluster and delete-user",
+                      name)};
+}
+
+// Removes the entries called `name` if they have the cluster's CA, but add_context() cannot update
+// them, as after a change of its address. Fails if they are another cluster's.
+Result<void> free_context_name(Value& config, const Value& server_config, const std::string& name) {
+  if (Value tried = config; add_context(tried, server_config, name) == name) return {};
+  const std::string ca =
+      clientcmdv1::Config(server_config).clusters()[0].cluster().certificate_authority_data();
+  const auto is_own = [&](auto entry) {
+    return entry.name() == name && entry.cluster().certificate_authority_data() == ca;
+  };
+  if (std::ranges::none_of(clientcmdv1::Config(config).clusters(), is_own))
+    return context_in_use(name);
+  for (const char* list : kEntryLists) {
     std::erase_if(config.member(list).mutable_items(),
                   [&](const Value& entry) { return entry["name"].as_string() == name; });
   }
+  return {};
 }
 
 }  // namespace
@@ -115,13 +121,13 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
   Result<void> recorded;
   const auto add = [&](Value& config) {
     if (const Value old = with_recorded_ca(server_config, config, added); old != server_config) {
-      remove_context(config, old, added.name, added.previous_context, others);
+      remove_context(config, old, added.name, "", others);
       if (others.is_object()) remove_context(others, old, added.name, "");
     }
     added.ca_digest = pki::sha256_hex(
         clientcmdv1::Config(server_config).clusters()[0].cluster().certificate_authority_data());
-    added.previous_context = context_before(path, config);
-    if (!fixed_name.empty()) free_context_name(config, server_config, fixed_name);
+    if (!fixed_name.empty()) recorded = free_context_name(config, server_config, fixed_name);
+    if (!recorded) return false;
     added.name = add_context(config, server_config, added.name, others);
     api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
     // First, so that a killed command leaves no context that `skiff down` does not know.
@@ -144,14 +150,16 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
 
 Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_config) {
   if (::access(added.kubeconfig.c_str(), F_OK) != 0) return {};
-  const auto others = user_kubeconfig();
   bool removed = false;
   SKIFF_CHECK(change_kubeconfig(added.kubeconfig, [&](Value& config) {
-    const bool changed =
-        remove_context(config, with_recorded_ca(server_config, config, added), added.name,
-                       next_context(added), others ? *others : Value());
+    const bool was_current = clientcmdv1::Config(config).current_context() == added.name;
+    const bool changed = remove_context(config, with_recorded_ca(server_config, config, added),
+                                        added.name, next_context(added, config));
+    if (was_current && clientcmdv1::Config(config).current_context().empty())
+      select_no_context(config, added.kubeconfig);
     const clientcmdv1::Config rest(config);
-    const bool empty = rest.contexts().empty() && rest.clusters().empty() && rest.users().empty();
+    const bool empty = rest.contexts().empty() && rest.clusters().empty() && rest.users().empty() &&
+                       rest.current_context() != kNoContext;
     // While the file is locked, or a context that was just added would go with it.
     removed = empty && added.created_kubeconfig && ::unlink(added.kubeconfig.c_str()) == 0;
     return changed && !removed;
@@ -161,6 +169,32 @@ Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_c
   const fs::path directory = fs::path(added.kubeconfig).parent_path();
   if (directory.filename() == ".kube") ::rmdir(directory.c_str());
   return {};
+}
+
+Result<void> check_context_is_free(const LocalClusterSettings& settings, const std::string& file) {
+  const std::string& name = settings.conventions.context;
+  const Result<Value> config = user_kubeconfig(file);
+  if (name.empty() || !config) return {};  // merge_kubeconfig() reports a file that is unreadable
+  for (const char* list : kEntryLists) {
+    for (const Value& entry : (*config)[list].items()) {
+      if (entry["name"].as_string() == name) return context_in_use(name);
+    }
+  }
+  return {};
+}
+
+void select_no_context(Value& config, const std::string& path) {
+  bool is_listed = false;
+  bool other_chooses = false;
+  for (const std::string& file : user_kubeconfig_files().paths) {
+    if (std::error_code ec; fs::equivalent(file, path, ec)) {
+      is_listed = true;
+    } else if (const Result<Value> other = client::read_kubeconfig_file(file)) {
+      other_chooses |= !clientcmdv1::Config(*other).current_context().empty();
+    }
+  }
+  api::edit<clientcmdv1::Config>(config).set_current_context(is_listed && other_chooses ? kNoContext
+                                                                                        : "");
 }
 
 Error RootCluster::needs_sudo() const {

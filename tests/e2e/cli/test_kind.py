@@ -191,8 +191,7 @@ def test_a_refusal_creates_nothing():
 def test_the_life_of_a_cluster_beside_one_of_skiff():
     user = KindUser()
     user.skiff("up")
-    user.config.write_text(user.config.read_text().replace("work", "kind-kind"))  # left by the real kind
-    assert "replacing the context kind-kind" in user.kind("create cluster --kubeconfig ''").stderr
+    user.kind("create cluster --kubeconfig ''")
     assert user.kind_api("kind").get("node", "kind-control-plane")["spec"].get("taints") is None
     assert user.kind("get clusters").stdout == "kind\n"
     internal = Api.from_kubeconfig(user.write("internal", user.kind("get kubeconfig --internal").stdout))
@@ -202,7 +201,7 @@ def test_the_life_of_a_cluster_beside_one_of_skiff():
     user.kind("delete clusters --all")
     config = user.kubeconfig()
     assert list(user.listed()) == ["default"] and not config["current-context"]
-    assert [context["name"] for context in config["contexts"]] == ["skiff"]
+    assert [context["name"] for context in config["contexts"]] == ["work", "skiff"]
 
 
 @pytest.mark.isolated

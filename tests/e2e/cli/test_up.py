@@ -270,7 +270,7 @@ def check_down_leaves_nothing(user):
     assert len(sh("ip -o link").splitlines()) == 1
     assert not groups()
     assert user.kubectl("config get-contexts -o name").stdout.split() == ["work"]
-    assert current_context(user) == "work"
+    assert "current-context is not set" in user.kubectl("config current-context", ok=False).stderr
 
 
 @pytest.mark.isolated
@@ -313,7 +313,7 @@ class TestForeignEntriesInTheKubeconfig:
         user.skiff("up tour")
         assert "already exists" in user.refused("tour")
         user.skiff("down default tour")
-        assert self.view(user) == before and not (user.home / "second").exists()
+        assert self.view(user) == {**before, "current-context": ""} and not (user.home / "second").exists()
 
     @pytest.mark.full
     def test_down_and_a_server_keep_an_entry_that_now_refers_to_another_cluster(self, user):

@@ -19,8 +19,17 @@ Result<api::Value> user_kubeconfig(const std::string& named = "");
 // that in the cluster's settings.
 Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
                               const std::string& file);
-// Reverts that. `server_config` is the cluster's kubeconfig.
+// Reverts that. `server_config` is the cluster's kubeconfig. If its context was current, that of
+// another local cluster becomes current, or else none.
 Result<void> unmerge_kubeconfig(const AddedContext& added, const api::Value& server_config);
+
+// Fails with already_exists if a new cluster needs a name that entries in `file` already have.
+Result<void> check_context_is_free(const LocalClusterSettings& settings, const std::string& file);
+
+// Leaves kubectl without a context, given the contents `config` of the file `path`. Where another
+// file of $KUBECONFIG would then choose one, it selects kNoContext, which does not exist.
+void select_no_context(api::Value& config, const std::string& path);
+inline constexpr const char* kNoContext = "no-context-selected";
 
 // A cluster of `sudo skiff up`. Without sudo its files cannot be read, but its API can be used.
 struct RootCluster {
