@@ -286,14 +286,23 @@ class Supervisor {
         cgroups_ != nullptr && !size.empty()) {
       SKIFF_CHECK(cgroups_->set_limits(name, node_limits(size, cgroups_->layout())));
     }
-    SKIFF_TRY(const std::string config,
-              write_node_config(cluster_, settings_, number, logins_.token(), host_access()));
+    const Result<std::string> config =
+        write_node_config(cluster_, settings_, number, logins_.token(), host_access());
+    if (!config) {
+      const Code code = config.error().code;
+      if (number == 1 || (code != Code::bad_request && code != Code::not_found))
+        return config.error();
+      // No retry mends the user's files. NodeWaiter reads these lines, as those of a failed node.
+      print_err("skiff: {}\n", config.error().message);
+      log::warn("up", "node process exited", {{"node", name}});
+      return {};
+    }
     std::vector<std::string> fields = {fmt::to_string(number), name, cluster_.directory()};
     fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
     fields.insert(fields.end(), {program_, number <= settings_.servers() ? "server" : "agent",
                                  "--data-dir", cluster_.file(name), "--node-name",
-                                 settings_.name_of_node(number), "--config", config});
+                                 settings_.name_of_node(number), "--config", *config});
     fields.insert(fields.end(), flags.begin(), flags.end());
     SKIFF_CHECK(init_client_.start_machine(fields));
     running_.insert(name);
