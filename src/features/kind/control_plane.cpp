@@ -81,7 +81,7 @@ void add_server_flag(const Component& component, const std::string& name, const 
     node.flags.push_back(fmt::format("--{}={}", flag, value));
     // Nodes have the host's CA certificates.
     const auto source =
-        path_on_host(node, value).value_or(is_within(value, "/etc/ssl") ? value : "");
+        path_on_host(node, value).value_or(is_within(value, "/etc/ssl/certs") ? value : "");
     if (!is_input || cmdutil::path_exists(source)) continue;
     out.findings.refuse(component.setting + "." + name,
                         source.empty()

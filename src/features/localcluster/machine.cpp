@@ -12,25 +12,24 @@
 #include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <set>
+#include <map>
 #include <string>
 
 #include "cluster_network.hpp"
+#include "host_files.hpp"
 #include "host_names.hpp"
-#include "image_cache.hpp"
 #include "mount_points.hpp"
-#include "node_config.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/random.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
 #include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
-#include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/shutdown.hpp"
 #include "squash_mount.hpp"
@@ -43,27 +42,9 @@ using netlink::Prefix;
 namespace fs = std::filesystem;
 
 // The root file system of a local cluster's node. It is a directory of the cluster, so that
-// /var/log and hostPath volumes are private to the node and are deleted with it. The host's system
-// directories (read-only), the user's home, the cluster's directory and --mounts are mounted into
-// it, and the host's file system is at /host; see cmdutil::HomeSharing.
+// /var/log and hostPath volumes are private to the node and are deleted with it. The host's
+// files come from plan_mounts().
 
-// What the node's helper programs, such as mount.nfs and credential providers, and its TLS clients
-// need from the host.
-constexpr const char* kSystemPaths[] = {"/usr",
-                                        "/bin",
-                                        "/sbin",
-                                        "/lib",
-                                        "/lib32",
-                                        "/lib64",
-                                        "/nix",
-                                        "/etc/alternatives",
-                                        "/etc/ssl",
-                                        "/etc/pki",
-                                        "/etc/ca-certificates",
-                                        "/var/lib/ca-certificates",
-                                        "/etc/selinux",
-                                        "/etc/cdi",
-                                        "/etc/skiff"};
 constexpr const char* kCopiedFiles[] = {"/etc/passwd",      "/etc/group",     "/etc/os-release",
                                         "/etc/ld.so.cache", "/etc/localtime", "/etc/services",
                                         "/etc/protocols",   "/etc/netconfig"};
@@ -71,16 +52,6 @@ constexpr const char* kCopiedFiles[] = {"/etc/passwd",      "/etc/group",     "/
 constexpr const char* kNodeDirectories[] = {"/etc",     "/home",    "/media",  "/mnt", "/opt",
                                             "/proc",    "/root",    "/run",    "/srv", "/tmp",
                                             "/var/lib", "/var/log", "/var/tmp"};
-
-// Where the host's root is while the node's mounts are made, if the node may not keep it.
-constexpr const char* kTemporaryHostRoot = "/.host";
-
-// Returns `path` without symbolic links, which would later resolve in the node's root, or "" if it
-// does not exist.
-std::string existing_source(const std::string& path) {
-  std::error_code ec;
-  return fs::canonical(path, ec);
-}
 
 // Returns 0 or a negative errno.
 int make_tree_read_only(sys::System& system, const fs::path& target) {
@@ -100,6 +71,23 @@ int make_tree_read_only(sys::System& system, const fs::path& target) {
   return r;
 }
 
+// These hold the data and the terminals of the host's programs, and no hardware.
+Result<void> cover_host_data_in_devices() {
+  constexpr struct {
+    const char *path, *type, *options;
+  } kCovers[] = {{"/dev/shm", "tmpfs", "mode=1777"},
+                 {"/dev/hugepages", "tmpfs", "mode=755"},
+                 {"/dev/mqueue", "mqueue", ""},
+                 {"/dev/pts", "devpts", "newinstance,ptmxmode=0666,mode=0620"}};
+  for (const auto& cover : kCovers) {
+    const int r =
+        sys::real_system().mount(cover.type, cover.path, cover.type, MS_NOSUID, cover.options);
+    if (r < 0 && r != -ENOENT)
+      return errno_error(-r, fmt::format("failed to mount {}", cover.path));
+  }
+  return {};
+}
+
 Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_root) {
   mount.source.insert(0, host_root);
   std::error_code ec;
@@ -115,69 +103,6 @@ Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_ro
   int r = system.mount(mount.source.c_str(), target.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
   if (r >= 0 && mount.read_only) r = make_tree_read_only(system, target);
   return r < 0 ? errno_error(-r, "failed to mount " + mount.target) : Result<void>();
-}
-
-// The parts of the host that a node without all of it needs below /host: `mounts` of the user, and
-// what its settings name.
-Result<std::vector<cmdutil::NodeMount>> plan_partial_host(
-    const cmdutil::LocalCluster& cluster, const cmdutil::LocalClusterSettings& settings,
-    std::vector<cmdutil::NodeMount> mounts) {
-  for (cmdutil::NodeMount& mount : mounts) mount.target = cmdutil::kHostRoot + mount.source;
-  mounts.push_back({cluster.directory(), cmdutil::path_on_node(cluster.directory())});
-  SKIFF_TRY(const std::vector<std::string> paths, paths_in_server_flags(settings.server_flags));
-  for (const std::string& path : paths) {
-    const std::string target = cmdutil::path_on_node(path);
-    const auto contains = [&](const auto& m) { return (target + "/").starts_with(m.target + "/"); };
-    if (std::ranges::any_of(mounts, contains)) continue;
-    if (existing_source(path).empty()) {
-      return bad_request(path +
-                         " does not exist; with --share-home ro or none, create it or add "
-                         "its directory to --mounts");
-    }
-    mounts.push_back({existing_source(path), target});
-  }
-  for (const char* name : {"SSL_CERT_FILE", "SSL_CERT_DIR"}) {
-    const std::string target = cmdutil::getenv_or_empty(name);
-    if (!target.starts_with(cmdutil::kHostRoot)) continue;
-    const std::string source = existing_source(target.substr(std::strlen(cmdutil::kHostRoot)));
-    if (!source.empty()) mounts.push_back({source, target, true});
-  }
-  return mounts;
-}
-
-// In mount order, with sources resolved.
-Result<std::vector<cmdutil::NodeMount>> plan_mounts(const cmdutil::LocalCluster& cluster,
-                                                    const cmdutil::LocalClusterSettings& settings,
-                                                    const std::string& node) {
-  std::vector<cmdutil::NodeMount> out;
-  const auto share = [&](const std::string& path, bool read_only) {
-    const std::string source = existing_source(path);
-    if (!source.empty() && source != "/") out.push_back({source, path, read_only});
-  };
-  for (const char* path : kSystemPaths) share(path, true);
-  for (const char* path : {"/dev", "/sys"}) share(path, false);
-  for (const std::string& home : std::set{settings.home, existing_source(settings.home)}) {
-    if (settings.share_home == cmdutil::HomeSharing::none) break;
-    share(home, settings.share_home == cmdutil::HomeSharing::read_only);
-  }
-  std::vector<cmdutil::NodeMount> requested;
-  for (cmdutil::NodeMount mount : mounts_of_node(settings, cmdutil::node_number(node))) {
-    const std::string text = mount.to_string();
-    mount.source = existing_source(mount.source);
-    if (mount.source.empty()) return bad_request("--mounts " + text + ": the source is missing");
-    out.push_back(mount);
-    mount.squash = false;
-    requested.push_back(std::move(mount));
-  }
-  share(cluster.directory(), false);
-  if (settings.image_cache) share(image_cache_of(cluster).root(), false);
-  if (settings.share_home != cmdutil::HomeSharing::read_write) {
-    SKIFF_TRY(const auto partial, plan_partial_host(cluster, settings, std::move(requested)));
-    out.insert(out.end(), partial.begin(), partial.end());
-    share(cluster.file(node), false);  // stays writable when its parent does not
-  }
-  move_into_kubelet_directory(out, cluster.file(node));
-  return out;
 }
 
 // The contents of the node's /etc, by path.
@@ -204,7 +129,8 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
   std::error_code ec;
   fs::create_directories(root + host_root, ec);
   sys::System& system = sys::real_system();
-  int r = system.mount(root.c_str(), root.c_str(), nullptr, MS_BIND, nullptr);
+  int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+  if (r >= 0) r = system.mount(root.c_str(), root.c_str(), nullptr, MS_BIND, nullptr);
   if (r >= 0) r = system.pivot_root(root.c_str(), (root + host_root).c_str());
   if (r >= 0) r = system.change_directory("/");
   if (r < 0) return errno_error(-r, "failed to change the root to " + root);
@@ -220,14 +146,15 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
   return r < 0 ? errno_error(-r, "failed to mount /run") : Result<void>();
 }
 
-Result<void> detach_host_root(const cmdutil::LocalCluster& cluster) {
+Result<void> detach_host_root(const cmdutil::LocalCluster& cluster, const std::string& host_root) {
   // The settings, the save and the executable decide what the next start shares and runs.
-  for (const std::string& path : {cluster.directory(), cmdutil::kHostRoot + cluster.directory()}) {
-    const int r = sys::remount_read_only(sys::real_system(), path.c_str());
-    if (r < 0) return errno_error(-r, "failed to make " + path + " read-only");
-  }
-  if (::umount2(kTemporaryHostRoot, MNT_DETACH) == 0) return {};
-  return errno_error(errno, "failed to unmount the host's file system");
+  const int r = sys::remount_read_only(sys::real_system(), cluster.directory().c_str());
+  if (r < 0) return errno_error(-r, "failed to make " + cluster.directory() + " read-only");
+  if (::umount2(host_root.c_str(), MNT_DETACH) != 0)
+    return errno_error(errno, "failed to unmount the host's file system");
+  ::rmdir(host_root.c_str());
+  ::rmdir(cmdutil::kHostRoot);  // if it is the empty mount point of an earlier version
+  return {};
 }
 
 // The manifests of CSI drivers and device plugins name this path. A mount of the user at this very
@@ -247,9 +174,9 @@ Result<void> link_kubelet_root(const fs::path& root,
 Result<void> enter_node_root(const cmdutil::LocalCluster& cluster,
                              const cmdutil::LocalClusterSettings& settings,
                              const std::string& node) {
-  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, node));
-  const bool keeps_host = settings.share_home == cmdutil::HomeSharing::read_write;
-  const std::string host_root = keeps_host ? cmdutil::kHostRoot : kTemporaryHostRoot;
+  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, cmdutil::node_number(node)));
+  // No link that a pod has left in the node's root can lead to this name.
+  const std::string host_root = "/.host-" + SystemRandom().uuid();
   const auto etc = plan_etc(cluster, settings, node);
   SKIFF_CHECK(change_root(cluster.file(node) + "/root", host_root));
   for (const auto& [path, text] : etc) {
@@ -261,11 +188,14 @@ Result<void> enter_node_root(const cmdutil::LocalCluster& cluster,
   fs::create_symlink(cluster.file(kNodeResolvConf), "/etc/resolv.conf", ec);
   if (ec) return errno_error(ec.value(), "failed to create /etc/resolv.conf");
   SKIFF_CHECK(link_kubelet_root(cluster.file(node + "/kubelet"), mounts));
+  // The first one is skiff's. The user may name the host's /dev as well.
+  const auto devices = std::ranges::find(mounts, kDevices, &cmdutil::NodeMount::target);
   for (const cmdutil::NodeMount& mount : mounts) {
     SKIFF_CHECK(bind_into_node(mount, host_root));
+    if (&mount == std::to_address(devices)) SKIFF_CHECK(cover_host_data_in_devices());
     if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
   }
-  if (!keeps_host) SKIFF_CHECK(detach_host_root(cluster));
+  SKIFF_CHECK(detach_host_root(cluster, host_root));
   // For the mount propagation of pods. These mounts remain slaves, so none reaches the host.
   const int r = sys::real_system().mount("none", "/", nullptr, MS_REC | MS_SHARED, nullptr);
   return r < 0 ? errno_error(-r, "failed to make the node's mounts shared") : Result<void>();

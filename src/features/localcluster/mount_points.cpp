@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #include <fstream>
@@ -85,6 +86,22 @@ Result<void> allow_mount_point(const fs::path& target) {
   for (const std::string& name : names)
     SKIFF_CHECK(
         repeat_entry(fmt::format("/proc/self/fd/{}/{}", covered.get(), name), directory / name));
+  return {};
+}
+
+Result<void> mount_node_directories(const std::string& directory) {
+  SKIFF_TRY(const std::vector<std::string> names, files::list(directory));
+  for (const std::string& name : names) {
+    const std::string path = directory + "/" + name;
+    struct statx status {};
+    if (cmdutil::node_number(name) < 1 || ::statx(AT_FDCWD, path.c_str(), 0, 0, &status) != 0 ||
+        (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+      continue;
+    }
+    const int r =
+        sys::real_system().mount(path.c_str(), path.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
+    if (r < 0 && r != -ENOENT) return errno_error(-r, "failed to mount " + path);
+  }
   return {};
 }
 

@@ -22,6 +22,7 @@
 #include "datagram_egress.hpp"
 #include "host_ports.hpp"
 #include "machine.hpp"
+#include "mount_points.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -202,6 +203,8 @@ Result<void> route_balancer(int balancer, int machine) {
 Result<void> set_up_mounts() {
   sys::System& system = sys::real_system();
   int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+  // For mount_node_directories(). They remain slaves, so no mount reaches the host.
+  if (r >= 0) r = system.mount("none", "/", nullptr, MS_REC | MS_SHARED, nullptr);
   if (r < 0) return errno_error(-r, "failed to make mounts private");
   r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
   if (r >= 0) return {};
@@ -316,6 +319,7 @@ class NamespaceInit {
       ::close(control_);
       return run_machine(start);
     };
+    SKIFF_CHECK(mount_node_directories(start.directory));
     SKIFF_TRY(const pid_t pid, fork_prepared(kNamespaces, "node", attach, run));
     machines_[pid] = start.name;
     return {};

@@ -5,10 +5,12 @@
 #include <filesystem>
 
 #include "engine_images.hpp"
+#include "host_files.hpp"
 #include "host_names.hpp"
 #include "image_cache.hpp"
 #include "node_settings.hpp"
 #include "registry_logins.hpp"
+#include "skiff/api/config_formats.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
@@ -21,7 +23,6 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/local_node_settings.hpp"
 #include "skiff/program/agent/options.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
@@ -62,7 +63,8 @@ std::string absolute_path(const std::string& path) {
 Result<api::Value> kubelet_configuration(const std::string& path, const api::Value& own) {
   api::Value out;
   if (!path.empty()) {
-    SKIFF_TRY(auto given, annotate(cmdutil::read_yaml_file(path), "--kubelet-config"));
+    SKIFF_TRY(auto given,
+              annotate(api::read_config_file(path, api::kubelet_format()), "--kubelet-config"));
     if (!given.is_object()) return bad_request("--kubelet-config " + path + ": expected a mapping");
     out = std::move(given);
   }
@@ -113,11 +115,14 @@ Result<void> check_server_flags(const std::vector<std::string>& flags) {
   return {};
 }
 
-Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags) {
+Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::string>& flags) {
   SKIFF_TRY(const auto settings, server::list_server_flags(flags));
-  std::vector<std::string> out;
+  std::vector<FlagPath> out;
   for (const FlagSetting& flag : settings) {
-    convert_paths(flag, [&](const std::string& path) { return out.emplace_back(path); });
+    convert_paths(flag, [&](const std::string& path) {
+      out.push_back({flag.name, path});
+      return path;
+    });
   }
   return out;
 }
@@ -166,6 +171,9 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   for (const auto& [resource, amount] : size_of_node(settings, number)) {
     kubelet.member("skiff.io/capacity").set(resource, amount.to_string());
   }
+  if (settings.image_cache) SKIFF_CHECK(image_cache_of(cluster).hold());  // creates it
+  SKIFF_TRY(const auto shared, shared_paths_of(cluster, settings, number));
+  kubelet.set(kubelet::kSharedPathsField, api::encode_record(shared));
   SKIFF_CHECK(files::write_private(directory + "/kubelet-config.json", api::to_json(kubelet)));
   config.set("kubelet-config", directory + "/kubelet-config.json");
   SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
@@ -175,10 +183,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
         fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kLoginsPath);
     images.logins_token = login_token;
   }
-  if (settings.image_cache) {
-    images.cache = image_cache_of(cluster).root();
-    SKIFF_CHECK(runtime::ImageCache(images.cache).hold());  // creates it for the node's mount
-  }
+  if (settings.image_cache) images.cache = image_cache_of(cluster).root();
   if (settings.image_cache && settings.logins) {
     images.engine_url =
         fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kEngineImagesPath);

@@ -21,8 +21,12 @@ Result<std::vector<std::string>> merge_server_flags(const std::vector<std::strin
 // Checks the values of a complete list of flags.
 Result<void> check_server_flags(const std::vector<std::string>& flags);
 
+struct FlagPath {
+  std::string name;  // of the flag, without dashes
+  std::string path;
+};
 // The host paths that the flags name.
-Result<std::vector<std::string>> paths_in_server_flags(const std::vector<std::string>& flags);
+Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::string>& flags);
 
 // Prepares the data directory of node `number`, and returns the path of its --config file. Agents
 // get the server flags that they also have. `login_token` is that of RegistryLogins.

@@ -10,6 +10,7 @@
 #include <set>
 
 #include "commands.hpp"
+#include "host_files.hpp"
 #include "host_names.hpp"
 #include "host_session.hpp"
 #include "node_config.hpp"
@@ -407,6 +408,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   SKIFF_CO_TRY(const cmdutil::LocalClusterSettings before,
                is_new ? Result<cmdutil::LocalClusterSettings>(cmdutil::LocalClusterSettings())
                       : cluster.settings());
+  if (is_new) SKIFF_CO_CHECK(cmdutil::check_context_is_free(settings, requested.kubeconfig));
   if (settings.nodes < before.nodes && !requested.yes) {
     const std::string last =
         settings.nodes + 1 == before.nodes ? "" : " to " + before.name_of_node(before.nodes);
@@ -414,6 +416,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
                                              " of the cluster \"" + cluster.name() + "\""));
   }
   SKIFF_CO_CHECK(create_mount_sources(settings));
+  SKIFF_CO_CHECK(create_flag_outputs(settings));
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
       {requested.given.contains("port"), requested.given.contains("registry-port")}, held};

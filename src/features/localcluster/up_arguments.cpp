@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "cluster_formats.hpp"
+#include "host_files.hpp"
 #include "host_ports.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
@@ -14,6 +15,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -22,7 +24,6 @@ namespace skiff::localcluster {
 namespace {
 
 namespace fs = std::filesystem;
-using api::Value;
 
 Result<std::string> parse_listen_address(std::string_view text) {
   if (text == "localhost") return std::string("127.0.0.1");
@@ -92,12 +93,11 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         "host paths to share with all nodes; MODE is ro, or squash to let every user write as you",
         parse_existing_mount);
   f.add("share-home", &v.share_home, "MODE",
-        "share your home directory with the nodes: rw (default), ro or none; ro and none also hide "
-        "/host",
+        "share your home directory with the nodes: none (default), ro or rw",
         cmdutil::parse_home_sharing);
   f.add("logins", &v.logins, "",
-        "use your Docker and Podman logins, and the images that you build with them (default true; "
-        "--logins=false to disable)");
+        "use your Docker and Podman logins, and their images (default true, except with kind's "
+        "configuration; --logins=false to disable)");
   f.add("image-cache", &a.image_cache, "",
         "share image layers with your other clusters, and take images from Docker and Podman; only "
         "for a new cluster (default true; --image-cache=false to disable)");
@@ -134,40 +134,19 @@ Result<void> normalize_arguments(UpArguments& a, const cmdutil::Flags& flags,
   return {};
 }
 
-Result<Value> parse_cluster_file(const std::string& path, std::string_view text) {
-  SKIFF_TRY(const Value document, annotate(api::parse_yaml(text), path));
-  if (!document.is_object()) return bad_request(path + ": expected a mapping");
-  if (document.has("apiVersion")) {
-    return bad_request(path +
-                       " is not a cluster file; for one of k3d, see docs/migrating-from-kind.md");
-  }
-  const Value& name = document["name"];
-  const Value& list = document["server-flags"];
-  if ((!name.is_null() && !name.is_string()) || (!list.is_null() && !list.is_array())) {
-    return bad_request(path + ": expected a string for name and a list for server-flags");
-  }
-  return document;
-}
-
 Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_name_argument) {
   SKIFF_TRY(const std::string text, annotate(files::read(a.file), a.file));
   if (const auto format = format_of(text))
     return load_foreign_file(a, *format, text, has_name_argument);
-  SKIFF_TRY(Value document, parse_cluster_file(a.file, text));
-  if (!has_name_argument) a.name = document["name"].as_string_or(a.name);
-  std::vector<std::string> server_args;
-  for (const Value& argument : document["server-flags"].items()) {
-    server_args.push_back(argument.is_string() ? argument.as_string() : api::to_json(argument));
-  }
-  for (const char* key : {"name", "server-flags"}) document.erase(key);
   // Paths in the file are relative to it. Those from the command line are absolute by now.
   std::error_code ec;
   const fs::path before = fs::current_path(ec);
   fs::current_path(fs::absolute(a.file, ec).parent_path(), ec);
   if (ec) return errno_error(ec.value(), "failed to enter the directory of " + a.file);
   const ScopeExit leave([&] { fs::current_path(before, ec); });
-  SKIFF_CHECK(flags.load(document, a.file));
-  return normalize_arguments(a, flags, std::move(server_args));
+  SKIFF_TRY(OwnClusterFile file, load_own_file(a.file, text, flags));
+  if (!has_name_argument && !file.name.empty()) a.name = file.name;
+  return normalize_arguments(a, flags, std::move(file.server_flags));
 }
 
 template <class Entry>
@@ -214,6 +193,79 @@ std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
   return a.server_flags != b.server_flags ? "the server flags" : "";
 }
 
+// The beginnings of the server flags whose defaults give no more access and lose no data.
+// clang-format off
+constexpr std::string_view kResettableFlags[] = {
+    "--authentication-token-webhook-", "--cluster-dns=", "--conntrack-",
+    "--disable-admission-plugins=", "--durability=", "--emulated-version=", "--helm-job-image=",
+    "--horizontal-pod-autoscaler-", "--image-credential-provider-", "--log-level=", "--manifests=",
+    "--node-label=", "--node-monitor-", "--node-taint=", "--pod-network-mtu=", "--proxy-mode=",
+    "--raft-", "--registries=", "--resolv-conf=", "--scheduler-config=", "--sim-",
+    "--snapshot-auto-restore=", "--tls-san=", "--token-auth-file=", "--write-kubeconfig"};
+// clang-format on
+
+// Resets what a cluster file omits, except where that could give access or lose data.
+void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requested) {
+  const cmdutil::LocalClusterSettings defaults;
+  std::vector<std::string> kept;
+  const auto keep = [&](const char* flag, const auto& value, const auto& usual) {
+    if (value != usual && !requested.given.contains(flag))
+      kept.push_back(fmt::format("--{}={}", flag, value));
+  };
+  keep("nodes", s.nodes, defaults.nodes);
+  if (s.conventions.context.empty()) keep("logins", s.logins, defaults.logins);
+  s.logins_chosen = false;
+  if (defaults.address != "0.0.0.0") s.address = defaults.address;
+  keep("address", s.address, defaults.address);
+  if (!s.shares_home_unasked()) s.share_home = defaults.share_home;
+  s.publish.clear();
+  s.allow_host_ports.clear();
+  s.mounts.clear();
+  s.node_sizes.clear();
+  s.labels.clear();
+  std::erase_if(s.server_flags, [&](const std::string& flag) {
+    const std::string name = flag.substr(0, flag.find('=') + 1);
+    const auto begins_it = [&](std::string_view start) { return name.starts_with(start); };
+    const auto sets_it = [&](const std::string& given) { return given.starts_with(name); };
+    if (flag == name || std::ranges::any_of(kResettableFlags, begins_it) ||
+        std::ranges::any_of(requested.values.server_flags, sets_it)) {
+      return true;
+    }
+    kept.push_back(flag);
+    return false;
+  });
+  if (kept.empty()) return;
+  print_err("warning: keeping {}, which {} omits; set a value to change that\n", join(kept, ", "),
+            requested.file);
+}
+
+// Version 0.2.0 recorded its default like a choice. The record of a running cluster stays true.
+void end_unasked_sharing(const cmdutil::LocalCluster& cluster, cmdutil::LocalClusterSettings& s) {
+  if (!s.shares_home_unasked()) return;
+  if (cluster.supervisor() != 0) {
+    print_err(
+        "warning: the nodes still share your home directory and /host; to end that, run skiff stop "
+        "{0} and skiff start {0}\n",
+        cluster.name());
+    return;
+  }
+  s.share_home = cmdutil::HomeSharing::none;
+  print_err(
+      "warning: the nodes no longer share your home directory and /host; to share folders, stop "
+      "the cluster and run skiff up {} with --mounts FOLDER or --share-home rw\n",
+      cluster.name());
+}
+
+void end_unasked_logins(const cmdutil::LocalCluster& cluster, cmdutil::LocalClusterSettings& s) {
+  if (!s.has_logins_unasked() || cluster.supervisor() != 0) return;
+  s.logins = false;
+  if (!cluster.exists()) return;
+  print_err(
+      "warning: the nodes no longer use the logins and images of Docker and Podman; for that, stop "
+      "the cluster and run skiff up {} --logins\n",
+      cluster.name());
+}
+
 }  // namespace
 
 Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
@@ -235,8 +287,12 @@ Result<std::string> name_in_cluster_file(std::string_view path) {
   const std::string file(path);
   SKIFF_TRY(const std::string text, annotate(files::read(file), file));
   if (const auto format = format_of(text)) return annotate(format->cluster_name(text), file);
-  SKIFF_TRY(const Value document, parse_cluster_file(file, text));
-  return std::string(document["name"].as_string_or("default"));
+  UpArguments a{.name = "", .file = file};
+  cmdutil::CommandLine flags("skiff up", {});
+  add_up_flags(flags, a);
+  SKIFF_CHECK(load_cluster_file(a, flags, false));
+  if (!a.name.empty()) return a.name;
+  return bad_request(a.file + " has no name; pass the cluster's name instead of the file");
 }
 
 Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
@@ -245,6 +301,7 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   before.home = cmdutil::user_home().starts_with('/') ? cmdutil::user_home() : "";
   before.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
   before.image_cache = requested.image_cache;
+  withhold_home(before);
   if (cluster.exists()) {
     SKIFF_TRY(before, cluster.settings());
   }
@@ -253,18 +310,22 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   }
   cmdutil::LocalClusterSettings s = before;
   const cmdutil::LocalClusterSettings& v = requested.values;
-  const bool from_file = !requested.file.empty();
-  const auto is_set = [&](const char* flag) { return from_file || requested.given.contains(flag); };
-  if (requested.given.contains("port")) s.port = v.port;
-  if (requested.given.contains("registry-port")) s.registry_port = v.registry_port;
+  if (!requested.file.empty()) reset_omitted(s, requested);
+  const auto is_set = [&](const char* flag) { return requested.given.contains(flag); };
+  if (is_set("port")) s.port = v.port;
+  if (is_set("registry-port")) s.registry_port = v.registry_port;
   if (is_set("nodes")) s.nodes = v.nodes;
   if (is_set("address")) s.address = v.address;
   if (is_set("publish")) s.publish = v.publish;
   if (is_set("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
   if (is_set("mounts")) s.mounts = v.mounts;
   if (is_set("share-home")) s.share_home = v.share_home;
+  s.share_home_chosen |= is_set("share-home");
+  end_unasked_sharing(cluster, s);
   if (is_set("logins")) s.logins = v.logins;
   SKIFF_CHECK(update_node_settings(s, v, cluster.exists() ? before.nodes : 0));
+  s.logins_chosen |= is_set("logins");
+  end_unasked_logins(cluster, s);
   s.stopped_nodes.clear();
   const auto is_of_removed_node = [&](const auto& entry) { return entry.node > s.nodes; };
   std::erase_if(s.labels, is_of_removed_node);
@@ -273,7 +334,7 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   SKIFF_CHECK(check_nodes_exist("--node-size", s.node_sizes, s.nodes));
   if (is_set("labels")) s.labels = v.labels;
   SKIFF_CHECK(check_nodes_exist("--labels", s.labels, s.nodes));
-  if (from_file) s.server_flags.clear();
+  withhold_unshared(before, s);
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
   SKIFF_CHECK(check_server_flags(s.server_flags));
   if (cluster.supervisor() == 0) {

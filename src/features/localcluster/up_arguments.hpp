@@ -16,7 +16,7 @@ namespace skiff::localcluster {
 struct UpArguments {
   std::string name = "default";
   std::string kubeconfig;
-  std::string file;  // a cluster file describes everything: what it omits is reset
+  std::string file;  // what it omits is reset, unless that could give access or lose data
   bool yes = false;
   bool image_cache = true;
   bool create = true;            // false: fail if the cluster does not exist
@@ -32,7 +32,7 @@ struct UpArguments {
 // Reads the command line and then the cluster file.
 Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line);
 
-// The name of the cluster that a cluster file describes.
+// The name in a cluster file. Fails if there is none, or if any of the file is not understood.
 Result<std::string> name_in_cluster_file(std::string_view path);
 
 // Returns the settings that the cluster should have. Fails with bad_request if a running cluster

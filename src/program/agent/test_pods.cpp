@@ -13,7 +13,6 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/probes.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::agent {
@@ -100,9 +99,7 @@ Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Va
 
 std::string demo_executable(std::string own_path) {
 #ifdef SKIFF_DEMO_EXECUTABLE
-  // The node of a local cluster has its own root directory.
   own_path = SKIFF_DEMO_EXECUTABLE;
-  if (!cmdutil::path_exists(own_path)) return cmdutil::kHostRoot + own_path;
 #endif
   return own_path;
 }

@@ -251,7 +251,6 @@ bool LocalCluster::exists() const { return ::access(file(kSettingsFile).c_str(),
 static void json_fields(api::JsonFields& f, AddedContext& c) {
   f("kubeconfig", c.kubeconfig);
   f("name", c.name);
-  f("previousContext", c.previous_context);
   f("madeKubeconfig", c.created_kubeconfig);
   f.omit_empty("caDigest", c.ca_digest);
 }
@@ -281,7 +280,10 @@ static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
   f("home", s.home);
   f("user", s.user);
   f("shareHome", api::Named{s.share_home, kHomeSharingNames});
+  f.omit_empty("shareHomeChosen", s.share_home_chosen);
+  f.omit_empty("withheldPaths", s.withheld_paths);
   f("logins", s.logins);
+  f.omit_empty("loginsChosen", s.logins_chosen);
   f.omit_empty("imageCache", s.image_cache);
   f("contexts", s.contexts);
   f.omit_empty("labels", s.labels);

@@ -485,19 +485,23 @@ def test_host_paths_of_an_imported_cluster_need_permission(recipient, outside, i
     recipient.skiff("stop new")
     recipient.skiff("up new -- --node-pod-security privileged")
     own, api = recipient.clusters / "new", recipient.api("new")
-    for name, path in ("direct", own), ("below-host", f"/host{own}"):
-        start_pods(api, pod_with(host_path(path), name))
-        files = [f"/data/{file}" for file in ("cluster.yaml", "saved/cluster.yaml", "skiff", "proxy.env")]
-        assert api.exec(name, "busybox", "touch", *files, ok=False).stderr.count("Read-only") == len(files)
-        api.delete("pod", name)
+    start_pods(api, pod_with(host_path(own), "direct"))
+    files = [f"/data/{file}" for file in ("cluster.yaml", "saved/cluster.yaml", "skiff", "proxy.env")]
+    assert api.exec("direct", "busybox", "touch", *files, ok=False).stderr.count("Read-only") == len(files)
+    api.delete("pod", "direct")
     readers = {"through-host": f"/host{outside}", "through-home": outside}
-    start_pods(api, *(pod_with(host_path(path), name) for name, path in readers.items()))
+    api.create(*(pod_with(host_path(path), name) for name, path in readers.items()))
+    for name in readers:
+        api.wait_event(name, "FailedMount", "--mounts")
+    api.delete("pod", "through-host")
     recipient.skiff("export --current new new.skiff")
     assert "default/through-home" in recipient.refused("clone new.skiff allowed")
     recipient.skiff("clone new.skiff allowed --allow-host-paths")
-    for name in readers:
-        assert api.sh(name, "ls /data") == ""
-        assert recipient.api("allowed").sh(name, "ls /data") == "canary\n"
+    recipient.api("allowed").wait_event("through-home", "FailedMount", "--mounts")
+    recipient.skiff("stop allowed")
+    recipient.skiff("up allowed --mounts", outside)
+    recipient.api("allowed").wait_ready("through-home")
+    assert recipient.api("allowed").sh("through-home", "ls /data") == "canary\n"
 
 
 @pytest.mark.isolated

@@ -33,6 +33,7 @@ labels: [node-2:zone=b]
 publish: ["7000:8443"]
 allow-host-ports: [5432]
 mounts: ["shared:/srv/shared:ro"]
+share-home: rw
 registries: registries.yaml
 images: [tools.tar]
 manifests: [manifests]

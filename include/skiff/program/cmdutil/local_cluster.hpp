@@ -17,6 +17,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -37,7 +38,6 @@ inline constexpr const char* kImageDashboardLock = "/run/skiff-dashboard.lock";
 struct AddedContext {
   std::string kubeconfig;  // absolute path
   std::string name;
-  std::string previous_context;     // restored by `skiff down`
   bool created_kubeconfig = false;  // the file did not exist before
   std::string ca_digest = {};       // identifies its entries after the cluster has got another CA
 };
@@ -91,7 +91,7 @@ struct NodeResource {
   bool operator==(const NodeResource&) const = default;
 };
 
-// --share-home. Only with read_write do nodes also have the host's whole file system.
+// --share-home
 enum class HomeSharing : std::uint8_t { read_write, read_only, none };
 // From "rw", "ro" or "none".
 Result<HomeSharing> parse_home_sharing(std::string_view text);
@@ -119,7 +119,7 @@ struct NodeSettings {
 };
 
 struct ClusterConventions {
-  // The name of its kubeconfig entries, which replace any others of that name.
+  // The name of its kubeconfig entries, which no other cluster may have.
   // "": LocalCluster::context(), or a variation that is unused.
   std::string context;
   std::string kubeconfig_host;       // in the URL of those entries; "": 127.0.0.1
@@ -140,11 +140,16 @@ struct LocalClusterSettings {
   std::int64_t registry_port = 5005;
   // A container engine cannot publish a port of the loopback interface.
   std::string address = in_container_image() ? "0.0.0.0" : "127.0.0.1";
-  std::string home;       // shared with the nodes; may be empty
+  std::string home;       // of who created the cluster; may be empty
   std::int64_t user = 0;  // UID of who created the cluster, also through sudo
-  HomeSharing share_home = HomeSharing::read_write;
-  bool logins = true;        // nodes pull with the registry logins of Docker and Podman
-  bool image_cache = false;  // the layers are in the cache beside the cluster; never changes
+  HomeSharing share_home = HomeSharing::none;
+  bool share_home_chosen = false;  // by the user; up to version 0.2.0, read_write was the default
+  // Paths on the nodes that stand for a folder of the host. Pods can use only those that are
+  // shared.
+  std::set<std::string> withheld_paths;
+  bool logins = true;          // nodes pull with the registry logins of Docker and Podman
+  bool logins_chosen = false;  // by the user; otherwise, a cluster of another tool gets none
+  bool image_cache = false;    // the layers are in the cache beside the cluster; never changes
   std::vector<NodeResource> node_sizes;
   std::vector<std::string> stopped_nodes;  // name_of_node(), from `skiff node stop`
   std::vector<NodeLabel> labels;
@@ -158,6 +163,12 @@ struct LocalClusterSettings {
   std::vector<NodeSettings> node_settings;  // from the first node on; may be shorter or longer
   ClusterConventions conventions;
 
+  bool shares_home_unasked() const {
+    return share_home == HomeSharing::read_write && !share_home_chosen;
+  }
+  bool has_logins_unasked() const {
+    return logins && !logins_chosen && !conventions.context.empty();
+  }
   const NodeSettings& of_node(std::int64_t number) const;
   // The name of the Node object. The node's directory always has node_name().
   std::string name_of_node(std::int64_t number) const;
@@ -238,7 +249,7 @@ inline constexpr const char* kNamespaceInitName = "skiff-hub";
 // Returns 0 if the process does not exist or has no parent.
 pid_t parent_process(pid_t pid);
 
-// Where nodes see the host's file system, or with restricted HomeSharing, the parts that they need.
+// Where nodes see the host's files that server flags name.
 inline constexpr const char* kHostRoot = "/host";
 
 // The path at which nodes see the host's `path`.

@@ -1,6 +1,7 @@
 #include "saves/copy_settings.hpp"
 
 #include <algorithm>
+#include <set>
 
 namespace skiff::localcluster {
 namespace {
@@ -54,13 +55,21 @@ CopiedSettings settings_for_clone(const Settings& original) {
   s.port = defaults.port;
   s.registry_port = defaults.registry_port;
   s.contexts.clear();
+  if (original.has_logins_unasked()) s.logins = false;
   if (std::exchange(s.address, defaults.address) != defaults.address)
     copy.omitted.emplace_back("--address");
   if (!std::exchange(s.publish, {}).empty()) copy.omitted.emplace_back("--publish");
   s.conventions = {.search_domains = original.conventions.search_domains};
   std::size_t mappings = 0;
-  for (cmdutil::NodeSettings& node : s.node_settings)
+  std::size_t logs = 0;
+  const auto is_log = [](const std::string& flag) {
+    return flag.starts_with("--audit-log-path=/");
+  };
+  for (cmdutil::NodeSettings& node : s.node_settings) {
     mappings += std::exchange(node.ports, {}).size();
+    logs += std::erase_if(node.flags, is_log);
+  }
+  if (logs != 0) copy.omitted.emplace_back("--audit-log-path");
   if (mappings != 0) copy.omitted.emplace_back("port mappings");
   omit_server_flags(copy, [](const std::string& name) {
     return std::ranges::count(kFlagsOfOneCluster, name) != 0;
@@ -72,7 +81,7 @@ CopiedSettings portable_settings(const Settings& original) {
   CopiedSettings copy = settings_for_clone(original);
   const Settings cloned = std::exchange(copy.settings, {});
   copy_state_settings(cloned, copy.settings);
-  copy.settings.share_home = cmdutil::HomeSharing::none;
+  copy.settings.withheld_paths = cloned.withheld_paths;
   copy.settings.logins = false;
   copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
@@ -86,6 +95,29 @@ CopiedSettings portable_settings(const Settings& original) {
   omit_server_flags(
       copy, [](const std::string& name) { return std::ranges::count(kPortableFlags, name) == 0; });
   return copy;
+}
+
+std::vector<std::string> protect_host_folders(Settings& settings) {
+  std::set<std::string> folders;
+  if (settings.share_home == cmdutil::HomeSharing::read_write && !settings.shares_home_unasked()) {
+    settings.share_home = cmdutil::HomeSharing::read_only;
+    folders.insert(settings.home);
+  }
+  const auto protect = [&](std::vector<cmdutil::NodeMount>& mounts) {
+    for (cmdutil::NodeMount& mount : mounts) {
+      if (!std::exchange(mount.read_only, true)) folders.insert(mount.source);
+      mount.squash = false;
+    }
+  };
+  protect(settings.mounts);
+  for (cmdutil::NodeSettings& node : settings.node_settings) {
+    protect(node.mounts);
+    // It names one of those mounts.
+    std::erase_if(node.flags, [](const std::string& flag) {
+      return flag.starts_with("--default-local-storage-path=");
+    });
+  }
+  return {folders.begin(), folders.end()};
 }
 
 Settings settings_after_reset(Settings current, const Settings& saved) {

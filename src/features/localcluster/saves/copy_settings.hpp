@@ -19,6 +19,9 @@ CopiedSettings settings_for_clone(const cmdutil::LocalClusterSettings& original)
 // For a file: without the files, ports and registry logins of the host. `original` is untrusted.
 CopiedSettings portable_settings(const cmdutil::LocalClusterSettings& original);
 
+// Makes the shared folders of the host read-only, and returns those that were not.
+std::vector<std::string> protect_host_folders(cmdutil::LocalClusterSettings& settings);
+
 // Nodes and server flags are those of the save. How the cluster connects to the host stays.
 cmdutil::LocalClusterSettings settings_after_reset(cmdutil::LocalClusterSettings current,
                                                    const cmdutil::LocalClusterSettings& saved);

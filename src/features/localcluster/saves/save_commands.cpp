@@ -7,6 +7,7 @@
 #include <set>
 
 #include "commands.hpp"
+#include "host_files.hpp"
 #include "image_cache.hpp"
 #include "node_config.hpp"
 #include "node_readiness.hpp"
@@ -160,6 +161,12 @@ Result<cmdutil::LocalCluster> existing_cluster(const std::string& name) {
 void report_omitted(const CopiedSettings& copy) {
   if (copy.omitted.empty()) return;
   print_out("The copy does not have these flags of the original: {}.\n", join(copy.omitted, ", "));
+}
+
+void report_protected(const std::vector<std::string>& folders) {
+  if (folders.empty()) return;
+  print_out("These folders are read-only in the copy, without --allow-host-paths: {}.\n",
+            join(folders, ", "));
 }
 
 // Puts the state that a copy of `cluster` starts from into kStagedSave.
@@ -324,7 +331,7 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& ta
   if (from_file) {
     saved.settings.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
     if (cmdutil::user_home().starts_with('/')) saved.settings.home = cmdutil::user_home();
-    if (a.allow_host_paths) saved.settings.share_home = cmdutil::HomeSharing::read_write;
+    withhold_home(saved.settings);
   }
   SKIFF_CHECK(check_server_flags(saved.settings.server_flags));
   backup::remove_published_keys(saved.state);
@@ -340,6 +347,8 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& ta
                      join(folders, ", ") + "; pass --allow-host-paths to allow that"};
   }
   report_omitted(copy);
+  // An operator can start other pods at any time.
+  if (!a.allow_host_paths) report_protected(protect_host_folders(saved.settings));
   if (from_file && !a.allow_host_paths) {
     // The nodes enforce this, also for the pods that are created later.
     saved.settings.server_flags.emplace_back("--node-pod-security=baseline");
@@ -350,8 +359,8 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& ta
                        join(pods, ", ") + "; pass --allow-host-paths if you trust the file"};
     }
     print_out(
-        "Its nodes do not share the host's files, get new root file systems, and run only baseline "
-        "pods; --allow-host-paths changes that.\n");
+        "Its nodes get new root file systems, and run only baseline pods; --allow-host-paths "
+        "changes that.\n");
   }
   return saved.write();
 }
@@ -414,7 +423,8 @@ Result<int> export_cluster(const SaveArguments& a) {
   if (saved.settings.image_cache) {
     SKIFF_CHECK(copy_cached_layers(image_cache_of(cluster), saved.directory));
   }
-  const CopiedSettings copy = portable_settings(saved.settings);
+  CopiedSettings copy = portable_settings(saved.settings);
+  withhold_unshared(saved.settings, copy.settings);
   saved.settings = copy.settings;
   backup::remove_tokens(saved.state);
   SKIFF_CHECK(saved.write());
@@ -461,8 +471,8 @@ Result<int> clone_main(cmdutil::CommandLine& line) {
   SaveArguments a;
   add_current_flag(line, a);
   line.add("allow-host-paths", &a.allow_host_paths, "",
-           "let the copy's pods use folders of the host, which are not copied, and let those of a "
-           "file be privileged");
+           "let the copy write to the original's folders of the host, and let the pods of a file "
+           "be privileged");
   line.add("kubeconfig", &a.kubeconfig, "FILE",
            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
   SKIFF_CHECK(add_pod_wait_flag(line, a));

@@ -110,16 +110,13 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cmdutil::LocalClusterSettings& settings,
                                              const std::string& directory) {
   std::vector<std::string> shared;
-  if (settings.share_home == cmdutil::HomeSharing::read_write) {
-    shared.emplace_back(cmdutil::kHostRoot);
-    if (!settings.home.empty()) shared.push_back(settings.home);
-  }
+  if (settings.share_home == cmdutil::HomeSharing::read_write && !settings.home.empty())
+    shared.push_back(settings.home);
   std::vector<cmdutil::NodeMount> mounts = settings.mounts;
   for (const cmdutil::NodeSettings& node : settings.node_settings)
     mounts.insert(mounts.end(), node.mounts.begin(), node.mounts.end());
   for (const cmdutil::NodeMount& mount : mounts) {
-    if (mount.read_only) continue;
-    shared.insert(shared.end(), {mount.target, cmdutil::kHostRoot + mount.source});
+    if (!mount.read_only) shared.push_back(mount.target);
   }
   std::vector<std::string> out;
   std::set<std::string> named;
@@ -127,8 +124,9 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
     const auto overlaps = [&](const std::string& folder) {
       return is_within(path, folder) || is_within(folder, path);
     };
-    if (path.empty() || is_within(path, directory) || std::ranges::none_of(shared, overlaps))
-      return;
+    if (path.empty() || is_within(path, directory)) return;
+    // Volumes in a directory that a server flag names are below kHostRoot.
+    if (!is_within(path, cmdutil::kHostRoot) && std::ranges::none_of(shared, overlaps)) return;
     if (named.insert(path).second) out.push_back(path + " (" + used_by + ")");
   };
   const auto add_pod = [&](corev1::PodSpec pod, const std::string& used_by) {
