@@ -10,6 +10,7 @@
 
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::files {
@@ -80,11 +81,12 @@ std::string with_checksum(std::string json) {
 }
 
 bool matches_checksum(std::string_view json) {
+  json = trim(json);
   const std::size_t size = checksum_suffix("").size();
   if (json.size() < size) return true;
   const std::string_view suffix = json.substr(json.size() - size);
-  const std::string expected = checksum_suffix(json.substr(0, json.size() - size));
-  return !suffix.starts_with(expected.substr(0, expected.find('-'))) || suffix == expected;
+  return !suffix.starts_with(kChecksumMember) ||
+         suffix == checksum_suffix(json.substr(0, json.size() - size));
 }
 
 }  // namespace skiff::files

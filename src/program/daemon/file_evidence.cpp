@@ -156,13 +156,6 @@ bool is_pod_range(std::string_view text) {
   return netlink::Ranges::parse(rest).has_value();
 }
 
-// Unlike files::matches_checksum(), this makes no exception for a text of another length.
-bool fails_checksum(std::string_view record) {
-  const std::size_t end = record.rfind(R"(,"checksum":")");
-  return end != std::string_view::npos && end > 1 &&
-         files::with_checksum(fmt::format("{}}}", record.substr(0, end))) != record;
-}
-
 std::optional<std::string> malformed_unless(bool is_well_formed) {
   if (is_well_formed) return std::nullopt;
   return "was malformed";
@@ -195,7 +188,7 @@ std::optional<std::string> find_damage(const std::string& data_dir, const Protec
     case Format::lines:
       return malformed_unless(is_text(text));
     case Format::record:
-      if (fails_checksum(trim(text))) return "had a wrong checksum";
+      if (!files::matches_checksum(text)) return "had a wrong checksum";
       [[fallthrough]];
     case Format::json:
       return malformed_unless(api::parse_json(text).has_value());

@@ -370,7 +370,8 @@ def test_owners_that_0_1_0_lost_are_repaired_once_the_registry_answers(user, hub
     user.skiff("stop old")
     override_file("/etc/subuid", ranges)
     store = user.clusters / "old/node-1/images"  # remove what 0.1.0 did not record
-    (store / "index.json").write_text(re.sub(r',"(lost|records)Owners":true', "", (store / "index.json").read_text()))
+    added = r',"(lost|records)Owners":true|,"checksum":"[^"]*"'
+    (store / "index.json").write_text(re.sub(added, "", (store / "index.json").read_text()))
     for path in (store / "layers").iterdir():
         for name in filter(lambda name: name.endswith("lost-owners"), os.listxattr(path)):
             os.removexattr(path, name)

@@ -23,8 +23,7 @@ bool is_lost(const Error& error);
 
 // Adds the last member "checksum" to the compact text of a JSON object that has other members.
 std::string with_checksum(std::string json);
-// False if `json` has a checksum that does not match. Release 0.1.0 wrote none. A text
-// that has changed its length passes: if it still parses, somebody has edited it.
+// False if `json` has a checksum that does not match. Release 0.1.0 wrote none.
 bool matches_checksum(std::string_view json);
 
 }  // namespace skiff::files

@@ -262,6 +262,7 @@ TEST_CASE("protected files: a JSON checksum covers each member, and is optional"
     std::string flipped = sealed;
     flipped[i] = static_cast<char>(flipped[i] ^ 2);
     CHECK_FALSE(files::matches_checksum(flipped));
+    CHECK_FALSE(files::matches_checksum(std::string(sealed).erase(i, 1)));
   }
 }
 
