@@ -222,7 +222,7 @@ void history_after_restart(const std::string& directory, int objects, int change
     const auto page = bench.run(reader->next(500));
     if (!page) std::exit(1);
     keys += page->size();
-    more = page->size() == 500;
+    more = !page->empty();
   }
   std::printf("a state from disk, in pages    %9.2f s  (%zu keys, %.0f /s)\n", seconds_since(start),
               keys, static_cast<double>(keys) / seconds_since(start));

@@ -7,6 +7,7 @@
 
 #include "common/throttled_log.hpp"
 #include "frames.hpp"
+#include "memory_shares.hpp"
 #include "posts.hpp"
 
 namespace skiff::raft {
@@ -159,6 +160,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     };
     if (large && std::ranges::any_of(peer->queue, is_duplicate)) return true;
     if (peer->bytes + frame.size() > options_.max_queue_bytes) return false;
+    if (append && peer->bytes > max_queued_entry_bytes()) return false;
     peer->bytes += frame.size();
     peer->queue.push_back({std::move(frame), append});
     if (!peer->sending) {

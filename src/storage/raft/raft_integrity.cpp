@@ -2,6 +2,7 @@
 // index, every server reports its digest when it has applied exactly that index, and the leader
 // sends each its verdict. Nothing is written to disk. See docs/internals/raft.md.
 #include "raft_log.hpp"
+#include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/storage/store/format.hpp"
 
@@ -67,22 +68,32 @@ void RaftLogImpl::state_loaded(Index index) {
 }
 
 // Call when the inner log has been replaced by `snapshot`.
-void RaftLogImpl::adopt_snapshot(IncomingSnapshot& snapshot) {
+void RaftLogImpl::adopt_snapshot(const IncomingSnapshot& snapshot) {
   applied_revision_ = snapshot.at().revision;
   apply_error_.clear();
   digest_ = StateDigest();
-  for (const store::Record& record : snapshot.records()) track_applied(record);
   state_loaded(snapshot.metadata().index);
   if (integrity_ != Integrity::verified) set_integrity(Integrity::unverified, "");
   transfers_.end_install();
-  if (listener_ != nullptr) listener_->replace(snapshot.at(), snapshot.take_records());
+  const store::StateSource state = [&](const std::function<void(store::Record)>& each) {
+    return snapshot.read(options_.encryptor.get(), [&](store::Record record) {
+      track_applied(record);
+      each(std::move(record));
+    });
+  };
+  const Result<void> loaded = listener_ != nullptr
+                                  ? store::replace_state(*listener_, snapshot.at(), state)
+                                  : state([](const store::Record&) {});
+  // A part of the state must not be served. The next start finds all of it in the inner log.
+  if (!loaded) abort_with_cause("failed to read a received snapshot; check the disk");
   apply_signal_.notify_all();
+  status_signal_.notify_all();
 }
 
 // Replaces only the state. The term, the vote and the entries stay, as Raft's safety requires.
 // Entries that the snapshot already contains are skipped by their revisions when they are applied.
 Task<void> RaftLogImpl::repair(std::shared_ptr<IncomingSnapshot> snapshot) {
-  co_await replace_inner(snapshot);
+  co_await replace_inner(snapshot, false);
   SnapshotMetadata metadata = disk_.snapshot();
   metadata.revision = snapshot->at().revision;
   if (metadata.index != 0) disk_.put_snapshot(std::move(metadata), entries_.first());
@@ -92,11 +103,20 @@ Task<void> RaftLogImpl::repair(std::shared_ptr<IncomingSnapshot> snapshot) {
 }
 
 // A database that is in doubt is kept, and is not touched before its replacement has arrived.
-Task<void> RaftLogImpl::replace_inner(std::shared_ptr<IncomingSnapshot> snapshot) {
+Task<void> RaftLogImpl::replace_inner(std::shared_ptr<IncomingSnapshot> snapshot,
+                                      bool contradicts) {
   std::string damage = damaged() ? damage_cause_ : integrity_problem_;
   if (has_damaged_inner()) damage = "the database is damaged";
+  if (options_.on_overruled && (contradicts || snapshot->at().revision < applied_revision_)) {
+    options_.on_overruled(Overruled::database);
+    if (damage.empty()) damage = "the database has writes that the other servers lack";
+    (void)co_await inner_.flush();  // for the copy that is kept; a full disk must not stop this
+  }
   if (!damage.empty() && options_.recreate_inner) co_await inner_.reopen(&options_.recreate_inner);
-  co_await inner_.replace(snapshot->at(), store::Records(snapshot, &snapshot->records()));
+  auto state = [snapshot, encryptor = options_.encryptor](const auto& each) {
+    return snapshot->read(encryptor.get(), each);
+  };
+  co_await inner_.replace(snapshot->at(), std::move(state));
   if (!damage.empty() && options_.on_inner_replaced) options_.on_inner_replaced(damage);
 }
 
@@ -182,7 +202,10 @@ void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view p
   }
   if (in.number() != core_.term() || from != core_.leader()) return;
   if (type == FrameType::compare) {
-    if (in.done()) report_when_applied(index);
+    if (!in.done()) return;
+    // The index was the end of the leader's log, but this frame alone may be a delayed one.
+    if (std::max(index, evidence_.first_commit) < applied_at_start_) note_conflict(core_.term());
+    report_when_applied(index);
     return;
   }
   const std::uint64_t nonce = in.fixed(8);

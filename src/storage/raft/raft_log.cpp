@@ -276,6 +276,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
     if (listener_ != nullptr) listener_->replace(*recovered, {});  // drops what was replayed
   }
   state_loaded(0);
+  applied_at_start_ = applied_;
   // A new cluster's snapshot is written before the inner log's revision is known.
   if (entries_.empty() && loaded.snapshot.index != 0 && loaded.snapshot.revision == 0 &&
       recovered->revision != 0 && !doubt()) {

@@ -19,6 +19,7 @@
 //   raft_snapshots.cpp sending and receiving snapshots
 //   raft_integrity.cpp comparing the servers' state, repair
 //   raft_recovery.cpp  lost entries, damaged files
+//   raft_branches.cpp  committed entries that the majority has lost
 #pragma once
 
 #include "comparison.hpp"
@@ -193,7 +194,8 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   bool is_down(Id id) const;  // on the leader
   Task<Result<void>> send_state(Id to, Transfers::Outgoing outgoing, bool repair);
   Result<void> check_state_read(const Digest& read, const Digest& expected);
-  Task<Result<void>> send_chunk(Id to, Transfers::Outgoing outgoing, SnapshotChunk chunk);
+  void send_chunk(Id to, OutgoingSnapshot& outgoing, SnapshotChunk chunk,
+                  std::span<const store::Record> records, const store::Encryptor* encryptor);
   Task<Result<void>> wait_acked(Id to, Transfers::Outgoing outgoing,
                                 std::size_t max_unacknowledged);
   Task<Result<void>> wait_installed(Id to, Transfers::Outgoing outgoing, std::string last);
@@ -201,7 +203,7 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   void receive_ack(const FrameHeader& header, std::string_view payload);
   void offer_snapshot(const FrameHeader& header);
   void acknowledge(Id to, const SnapshotChunk& chunk, std::uint64_t received);
-  Task<void> install(std::shared_ptr<IncomingSnapshot> snapshot);
+  Task<void> install(std::shared_ptr<IncomingSnapshot> snapshot, bool contradicts);
 
   // raft_integrity.cpp
   bool damaged() const { return integrity_ == Integrity::damaged; }
@@ -209,9 +211,9 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   void mark_damaged(const std::string& cause);
   void mark_damaged_if_repairable(const Error& error);
   void state_loaded(Index index);
-  void adopt_snapshot(IncomingSnapshot& snapshot);
+  void adopt_snapshot(const IncomingSnapshot& snapshot);
   Task<void> repair(std::shared_ptr<IncomingSnapshot> snapshot);
-  Task<void> replace_inner(std::shared_ptr<IncomingSnapshot> snapshot);
+  Task<void> replace_inner(std::shared_ptr<IncomingSnapshot> snapshot, bool contradicts);
   void send_to_leader(FrameType type, std::string_view payload);
   void request_comparison();
   void report_when_applied(Index index);
@@ -239,6 +241,13 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   std::string doubt_problem() const;
   void answer_if_inquiry(Id from, const skiff_message& message);
   void resend_lost_entries(Id to, const skiff_message& rejection);
+
+  // raft_branches.cpp
+  bool admit_append(const CoreMessage& append);
+  bool conflicts_with_applied(const CoreMessage& append) const;
+  void note_conflict(Term term);
+  bool contradicts_entries(const IncomingSnapshot& snapshot) const;
+  void give_up_log();
 
   Env env_;
   RaftOptions options_;
@@ -292,6 +301,16 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   std::string entries_damage_;           // what a check has found
   std::uint64_t rewritten_through_ = 0;  // the last queued write that a repair has included
   Mutex entries_mutex_{env_.executor};   // held while `options_.entries` is written
+
+  // Lost branches.
+  struct LeaderEvidence {  // about the leader of `term`
+    Term term = 0;
+    Index first_commit = 0;     // the commit index of its first message
+    bool has_majority = false;  // it has committed an entry of its term
+    bool conflicts = false;     // it lacks an entry that this server has applied
+  } evidence_;
+  Index applied_at_start_ = 0;
+  bool overruled_ = false;
 
   // Leadership.
   Term led_term_ = 0;  // see LogReport

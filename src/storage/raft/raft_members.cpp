@@ -413,6 +413,7 @@ RaftStatus RaftLogImpl::status() const {
   const bool serves = leader_role() != LeaderRole::none;
   out.quorum = serves || (!removed_ && !closing_ && has_leader_contact());
   out.integrity = integrity_;
+  out.overruled = overruled_;
   if (env_.clock->now() < foreign_until_) out.foreign_server = foreign_server_;
   out.failure = local_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";

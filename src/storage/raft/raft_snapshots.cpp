@@ -11,7 +11,7 @@ using store::Record;
 
 namespace {
 
-constexpr std::size_t kWindow = 4;  // chunks that were not acknowledged yet
+constexpr std::size_t kWindow = 4;  // in full chunks: what all transfers may have unacknowledged
 constexpr std::size_t kRecordsPerRead = 1024;
 constexpr Duration kResendInterval = std::chrono::seconds(1);
 constexpr int kMaxResends = 15;     // retries without a response
@@ -94,7 +94,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
       mark_damaged_if_repairable(page.error());
       co_return page.error();
     }
-    more = page->size() >= kRecordsPerRead;
+    more = !page->empty();
     for (Record& record : *page) {
       if (record.erase) continue;
       ++read.keys;
@@ -102,22 +102,21 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
-      const std::string encoded = encode_records(records, encryptor.get(), cluster_version_);
-      chunk.records = encoded;
-      SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));
-      records.clear();
+      send_chunk(to, *outgoing, chunk, std::exchange(records, {}), encryptor.get());
+      const std::size_t window = kWindow * options_.snapshot_chunk_bytes;
+      const std::size_t transfers = std::max<std::size_t>(transfers_.outgoing().size(), 1);
+      SKIFF_CO_CHECK(co_await wait_acked(to, outgoing, window / transfers));
       bytes = 0;
       ++chunk.seq;
     }
   }
   SKIFF_CO_CHECK(check_state_read(read, expected));
-  const std::string encoded = encode_records(records, encryptor.get(), cluster_version_);
-  chunk.records = encoded;
   chunk.last = true;
-  SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));
+  send_chunk(to, *outgoing, chunk, std::exchange(records, {}), encryptor.get());
+  std::string last = outgoing->unacknowledged().back();
   SKIFF_CO_CHECK(co_await wait_acked(to, outgoing, 0));
   if (repair) co_return Result<void>();
-  co_return co_await wait_installed(to, outgoing, encode_chunk(chunk));
+  co_return co_await wait_installed(to, outgoing, std::move(last));
 }
 
 // Damage that the database has suffered since the start must not reach another server. One mismatch
@@ -152,20 +151,21 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing outgoi
   co_return Error{Code::unavailable, "the peer has not installed the snapshot"};
 }
 
-Task<Result<void>> RaftLogImpl::send_chunk(Id to, Transfers::Outgoing outgoing,
-                                           SnapshotChunk chunk) {
+void RaftLogImpl::send_chunk(Id to, OutgoingSnapshot& outgoing, SnapshotChunk chunk,
+                             std::span<const Record> records, const store::Encryptor* encryptor) {
+  const std::string encoded = encode_records(records, encryptor, cluster_version_);
+  chunk.records = encoded;
   std::string payload = encode_chunk(chunk);
   transfers_.sent(chunk.seq, payload.size());
   send_frame(FrameType::snapshot, to, payload);
-  outgoing->add(std::move(payload));
-  return wait_acked(to, std::move(outgoing), kWindow);
+  outgoing.add(std::move(payload));
 }
 
-// Waits until at most `max_unacknowledged` chunks are unacknowledged, and resends lost ones.
+// Waits until at most `max_unacknowledged` bytes are unacknowledged, and resends lost ones.
 Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing outgoing,
                                            std::size_t max_unacknowledged) {
   int unanswered = 0;
-  while (outgoing->unacknowledged().size() > max_unacknowledged) {
+  while (outgoing->unacknowledged_bytes() > max_unacknowledged) {
     if (outgoing->stopped() || !leading()) {
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
@@ -208,20 +208,20 @@ void RaftLogImpl::receive_chunk(const FrameHeader& header, std::string_view payl
   const IncomingSnapshot* before = transfers_.incoming();
   if (chunk->seq == 0 && (before == nullptr || before->transfer() != chunk->transfer)) {
     if (before != nullptr && before->term() > chunk->term) return;
-    transfers_.receive(header.from, *chunk);
+    transfers_.receive(header.from, *chunk, options_.spool_directory);
     log::info("raft", "receiving a snapshot",
               {{"from", header.address}, {"index", chunk->metadata.index}});
   }
   IncomingSnapshot* snapshot = transfers_.incoming();
   if (snapshot == nullptr || !snapshot->is(header.from, chunk->transfer)) return;
   if (chunk->seq == snapshot->received()) {
-    auto records = decode_records(chunk->records, options_.encryptor.get());
-    if (!records) {
-      throttled_log_(header.address, "failed to decode snapshot", records.error());
+    const auto records = decode_records(chunk->records, options_.encryptor.get());
+    const Result<void> added = records ? snapshot->add(*chunk) : records.error();
+    if (!added) {
+      throttled_log_(header.address, "failed to receive snapshot", added.error());
       transfers_.take_incoming();
       return;
     }
-    snapshot->add(*chunk, std::move(*records));
   }
   acknowledge(header.from, *chunk, snapshot->received());
   if (snapshot->complete()) offer_snapshot(header);
@@ -238,8 +238,10 @@ void RaftLogImpl::acknowledge(Id to, const SnapshotChunk& chunk, std::uint64_t r
 void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   const std::shared_ptr<IncomingSnapshot> snapshot = transfers_.take_incoming();
   const SnapshotMetadata& metadata = snapshot->metadata();
+  if (snapshot->repair() && (!damaged() || metadata.index < applied_)) return;
+  const bool contradicts = contradicts_entries(*snapshot);
   if (snapshot->repair()) {
-    if (!damaged() || metadata.index < applied_) return;
+    if (contradicts) return give_up_log();
     transfers_.begin_install(snapshot->transfer());
     tasks_.spawn("raft repair", repair(snapshot));
     return;
@@ -263,15 +265,15 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   const bool wanted = update.snapshot;
   if (wanted) transfers_.begin_install(snapshot->transfer());
   process_update(update);
-  if (wanted) tasks_.spawn("raft install", install(snapshot));
+  if (wanted) tasks_.spawn("raft install", install(snapshot, contradicts));
 }
 
 // Update the inner log first. After a crash in between, it is ahead of the entries, and duplicates
 // are skipped.
-Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
+Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot, bool contradicts) {
   SnapshotMetadata metadata = snapshot->metadata();
   metadata.revision = snapshot->at().revision;
-  co_await replace_inner(snapshot);
+  co_await replace_inner(snapshot, contradicts);
   const std::uint64_t write = disk_.put_received_snapshot(metadata);
   entries_.reset(metadata.index + 1);
   co_await disk_.wait_written(write);

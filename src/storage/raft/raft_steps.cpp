@@ -1,5 +1,7 @@
 // Drives the Raft core: disk writes, outgoing and incoming messages, and timers.
+#include "memory_shares.hpp"
 #include "raft_log.hpp"
+#include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/storage/store/format.hpp"
 
@@ -118,9 +120,11 @@ void RaftLogImpl::send_append(const skiff_message& message, const Server& to) {
     entries.clear();
     bytes = 0;
   };
+  Budget total(max_queued_entry_bytes());
   for (Index i = message.index + 1; i <= message.index + message.n_entries; ++i) {
-    if (!entries_.has(i)) break;
+    if (!entries_.has(i) || total.exceeded()) break;
     const Entry& entry = entries_.at(i);
+    total.spend(entry.data->size());
     const bool full = bytes + entry.data->size() > kMessageBytes;
     if (!entries.empty() && (full || entry.kind == Entry::Kind::servers)) send();
     bytes += entry.data->size();
@@ -349,7 +353,7 @@ bool RaftLogImpl::accept_frame(const FrameHeader& header) {
 }
 
 void RaftLogImpl::receive(std::string bytes) {
-  if (closed_ || !started_) return;
+  if (closed_ || !started_ || overruled_) return;
   const auto frame = parse_frame(bytes);
   if (!frame) {
     throttled_log_("frame", "received an invalid Raft frame", frame.error());
@@ -439,6 +443,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   latency_.report(header.from, message->disk_latency);
   skiff_message& m = message->fields;
   if (!admit_in_doubt(header.from, m)) return answer_if_inquiry(header.from, m);
+  if (m.type == SKIFF_APPEND && !admit_append(*message)) return;
   m.peer = header.from;
   m.address = header.address.c_str();
   std::vector<skiff_entry> entries;

@@ -1,5 +1,7 @@
 #include "transfers.hpp"
 
+#include "common/records.hpp"
+
 namespace skiff::raft {
 
 // --- To one server.
@@ -14,6 +16,12 @@ void OutgoingSnapshot::begin(std::uint64_t transfer, Index index) {
 void OutgoingSnapshot::add(std::string payload) {
   unacknowledged_.push_back(std::move(payload));
   ++sent_;
+}
+
+std::size_t OutgoingSnapshot::unacknowledged_bytes() const {
+  std::size_t bytes = 0;
+  for (const std::string& payload : unacknowledged_) bytes += payload.size();
+  return bytes;
 }
 
 void OutgoingSnapshot::acknowledge(std::uint64_t transfer, std::uint64_t chunks) {
@@ -32,23 +40,33 @@ Task<Result<void>> OutgoingSnapshot::wait_beyond(std::uint64_t chunks) {
 
 // --- From the leader.
 
-IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotChunk& first)
+IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotChunk& first, std::string spool_directory)
     : from_(from),
       transfer_(first.transfer),
       term_(first.term),
       repair_(first.repair),
       metadata_(first.metadata),
-      at_(first.at) {
+      at_(first.at),
+      chunks_(std::move(spool_directory)) {
   SKIFF_ASSERT(first.seq == 0 && metadata_.index != 0, "a snapshot must begin with its metadata");
 }
 
-void IncomingSnapshot::add(const SnapshotChunk& chunk, std::vector<store::Record> records) {
+Result<void> IncomingSnapshot::add(const SnapshotChunk& chunk) {
   SKIFF_ASSERT(chunk.transfer == transfer_ && chunk.seq == received_ && !complete_,
                "a snapshot chunk is out of sequence");
-  records_.insert(records_.end(), std::make_move_iterator(records.begin()),
-                  std::make_move_iterator(records.end()));
+  SKIFF_CHECK(chunks_.add(chunk.records));
   ++received_;
   complete_ = chunk.last;
+  return {};
+}
+
+Result<void> IncomingSnapshot::read(const store::Encryptor* encryptor,
+                                    const std::function<void(store::Record)>& each) const {
+  return chunks_.read([&](std::string_view chunk) -> Result<void> {
+    SKIFF_TRY(auto records, decode_records(chunk, encryptor));
+    for (store::Record& record : records) each(std::move(record));
+    return {};
+  });
 }
 
 // --- All transfers.

@@ -5,8 +5,10 @@
 #include <deque>
 #include <map>
 
+#include "chunk_spool.hpp"
 #include "frames.hpp"
 #include "skiff/lib/base/task.hpp"
+#include "skiff/storage/store/streamed_state.hpp"
 
 namespace skiff::raft {
 
@@ -25,6 +27,7 @@ class OutgoingSnapshot {
 
   void add(std::string payload);
   const std::deque<std::string>& unacknowledged() const { return unacknowledged_; }
+  std::size_t unacknowledged_bytes() const;
   std::uint64_t acknowledged() const { return acknowledged_; }  // chunks
   // The number of responses, including those without progress.
   std::uint64_t ack_count() const { return ack_count_; }
@@ -53,7 +56,7 @@ class OutgoingSnapshot {
 class IncomingSnapshot {
  public:
   // `first` is chunk 0, which describes the snapshot.
-  IncomingSnapshot(Id from, const SnapshotChunk& first);
+  IncomingSnapshot(Id from, const SnapshotChunk& first, std::string spool_directory);
 
   bool is(Id from, std::uint64_t transfer) const { return from == from_ && transfer == transfer_; }
   std::uint64_t transfer() const { return transfer_; }
@@ -63,11 +66,12 @@ class IncomingSnapshot {
   const store::Recovered& at() const { return at_; }
 
   std::uint64_t received() const { return received_; }  // chunks, without a gap
-  void add(const SnapshotChunk& chunk, std::vector<store::Record> records);
+  Result<void> add(const SnapshotChunk& chunk);         // the snapshot is unusable after a failure
   bool complete() const { return complete_; }
 
-  const std::vector<store::Record>& records() const { return records_; }
-  std::vector<store::Record> take_records() { return std::move(records_); }
+  // A store::StateSource, which decodes one chunk at a time.
+  Result<void> read(const store::Encryptor* encryptor,
+                    const std::function<void(store::Record)>& each) const;
 
  private:
   Id from_ = 0;
@@ -78,7 +82,7 @@ class IncomingSnapshot {
   store::Recovered at_;
   std::uint64_t received_ = 0;
   bool complete_ = false;
-  std::vector<store::Record> records_;
+  ChunkSpool chunks_;
 };
 
 // All transfers: at most one to each server, and one from the leader. Nothing else is applied while
@@ -104,8 +108,8 @@ class Transfers {
   // --- From the leader.
   IncomingSnapshot* incoming() const { return incoming_.get(); }
   // Replaces a partially received snapshot.
-  void receive(Id from, const SnapshotChunk& first) {
-    incoming_ = std::make_shared<IncomingSnapshot>(from, first);
+  void receive(Id from, const SnapshotChunk& first, std::string spool_directory) {
+    incoming_ = std::make_shared<IncomingSnapshot>(from, first, std::move(spool_directory));
   }
   std::shared_ptr<IncomingSnapshot> take_incoming() { return std::exchange(incoming_, nullptr); }
 

@@ -6,6 +6,7 @@
 #include <charconv>
 
 #include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::store {
@@ -255,6 +256,10 @@ Revision MvccStore::newest_pending(const Op& transaction) const {
 ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   const bool erase = op.type == Op::Type::erase;
   auto item = std::make_shared<Item>();
+  if (op.key.starts_with(kForkRecords)) {
+    const auto fork = parse_integer<Revision>(std::string_view(op.key).substr(kForkRecords.size()));
+    last_assigned_ = std::max(last_assigned_, fork.value_or(0) - 1);
+  }
   item->modified = ++last_assigned_;
   item->created = before != nullptr ? before->created : item->modified;
   item->key = std::move(op.key);
@@ -414,6 +419,7 @@ void MvccStore::finish(Batch& batch, std::optional<Error> error) {
 void MvccStore::publish(const std::vector<Record>& records) {
   check_owner(env_.executor);
   std::size_t published = 0;
+  Revision fork = 0;
   for (const Record& record : records) {
     if (record.item->modified <= revision_) continue;  // duplicate delivery
     const auto it = pending_.find(record.item->key);
@@ -421,6 +427,7 @@ void MvccStore::publish(const std::vector<Record>& records) {
     apply(record);
     dispatcher_->publish(history_[history_.size() - 1]);
     ++published;
+    if (record.item->key.starts_with(kForkRecords)) fork = record.item->modified;
   }
   if (published == 0) return;
   revision_ = records.back().item->modified;
@@ -429,6 +436,16 @@ void MvccStore::publish(const std::vector<Record>& records) {
   wake_readers();
   metrics_.commits.add(static_cast<double>(published));
   update_metrics();
+  if (fork == 0 || closed_) return;
+  resumable_ = fork;
+  dispatcher_->end_all({Code::expired, "the state was restored: list again and watch from there"});
+  tasks_.spawn("store fork", forget_before_fork(fork));
+}
+
+// A start repeats this.
+Task<void> MvccStore::forget_before_fork(Revision fork) {
+  const Result<void> done = co_await compact(fork);
+  if (!done) log::warn("store", "failed to compact the history", {{"error", done.error()}});
 }
 
 void MvccStore::apply(const Record& record) {

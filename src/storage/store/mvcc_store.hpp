@@ -16,6 +16,7 @@
 #include "skiff/lib/base/owner_check.hpp"
 #include "skiff/storage/store/history_erasure.hpp"
 #include "skiff/storage/store/store.hpp"
+#include "skiff/storage/store/streamed_state.hpp"
 #include "skiff/storage/store/transaction.hpp"
 #include "watch_dispatcher.hpp"
 
@@ -112,12 +113,15 @@ class MvccStore final : public Store {
  private:
   // Callbacks from a shared log. A separate class, because both interfaces have a
   // leader_changed().
-  class Listener final : public LogListener {
+  class Listener final : public LogListener, public StreamingListener {
    public:
     explicit Listener(MvccStore& store) : store_(store) {}
     void deliver(Records records) override { store_.deliver(std::move(records)); }
     void replace(Recovered at, std::vector<Record> state) override {
-      store_.replace(at, std::move(state));
+      (void)store_.replace(at, source_of(state));  // only the source can fail
+    }
+    Result<void> replace_from(Recovered at, const StateSource& state) override {
+      return store_.replace(at, state);
     }
     Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops) override {
       return store_.commit_forwarded(std::move(ops));
@@ -164,7 +168,7 @@ class MvccStore final : public Store {
   // Shared log support.
   void deliver(Records records);
   void publish_deferred();
-  void replace(Recovered at, std::vector<Record> state);
+  Result<void> replace(Recovered at, const StateSource& state);
   void on_leader_changed();
   void abandon_pending();
   bool can_accept_writes() const { return deferred_.empty() && !(in_flight_ && in_flight_->done); }
@@ -182,6 +186,7 @@ class MvccStore final : public Store {
   void trim_when_due();
   Task<void> trim_by_policy(Revision expired_revision);
   Task<void> trim(Revision revision);
+  Task<void> forget_before_fork(Revision fork);
   void drop_front();
   bool can_backfill(Revision after) const;
   Task<void> backfill_window();

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "mvcc_store.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
@@ -58,7 +59,7 @@ Task<void> MvccStore::leader_changed() {
   co_await leader_signal_.wait();
 }
 
-void MvccStore::replace(Recovered at, std::vector<Record> state) {
+Result<void> MvccStore::replace(Recovered at, const StateSource& state) {
   check_owner(env_.executor);
   ++generation_;
   abandon_pending();
@@ -76,7 +77,11 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
   index_ = Index();
   live_bytes_ = 0;
   revision_times_.clear();
-  for (Record& record : state) load_record(std::move(record));
+  SKIFF_CHECK(state([this](Record record) {
+    const ItemPtr item = record.item;
+    load_record(std::move(record));
+    if (MemoryMonitor::is_low()) pager_.loaded(*item);  // only then, because it blocks the loop
+  }));
   revision_ = std::max<Revision>(at.revision, 1);
   last_assigned_ = std::max(last_assigned_, revision_);
   resumable_ = at.resumable;
@@ -86,6 +91,7 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
   dispatcher_->end_batch(revision_);
   wake_readers();
   update_metrics();
+  return {};
 }
 
 Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> ops) {

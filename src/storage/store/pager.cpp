@@ -9,6 +9,7 @@
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
 namespace {
@@ -87,7 +88,7 @@ void Pager::replace(const Item* previous, const Record& record) {
 // of the keys.
 void Pager::loaded(const Item& item) {
   const Entry* entry = find(item);
-  if (entry == nullptr || !options_.encryptor || retry_in_ > 0) return;
+  if (entry == nullptr || !options_.encryptor || retry_in_ > 0 || writing_) return;
   loaded_ += entry->size;
   if (loaded_ <= options_.max_unused_bytes) return;
   loaded_writes_.push_back({entry->item, {}});
@@ -108,6 +109,7 @@ void Pager::loaded(const Item& item) {
 void Pager::clear() {
   entries_.clear();
   loaded_writes_.clear();
+  loaded_writes_bytes_ = 0;
   has_new_gaps_ = threads_.has_value();
   small_paged_out_ = 0;
   if (std::exchange(paged_out_, 0) != 0) report_paged_out();
@@ -276,6 +278,8 @@ Pager::Gaps Pager::find_gaps() {
 
 Task<void> Pager::write_all(std::vector<Write> writes) {
   if (!threads_) threads_.emplace(kThreads);
+  writing_ = true;
+  const ScopeExit written_all([this] { writing_ = false; });
   Gaps gaps = find_gaps();
   std::span<Write> rest = writes;
   do {

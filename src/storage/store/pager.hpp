@@ -21,7 +21,7 @@ class Pager {
 
   // Call when `record` enters the index. The version that it replaces, if any, stays in memory.
   void replace(const Item* previous, const Record& record);
-  // Call after replace() while the log is replayed. May block.
+  // Call after replace() while a whole state is loaded. May block.
   void loaded(const Item& item);
   // Call when the index and the history are discarded.
   void clear();
@@ -96,6 +96,7 @@ class Pager {
   std::vector<Write> loaded_writes_;           // the next batch of loaded()
   std::size_t loaded_writes_bytes_ = 0;
   bool has_new_gaps_ = false;
+  bool writing_ = false;   // write_all() owns the file
   unsigned retry_in_ = 0;  // calls of page_out()
   UniqueFd file_;
   std::uint64_t end_ = 0;                // of the last extent; only the writer uses it

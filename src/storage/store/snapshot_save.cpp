@@ -7,6 +7,7 @@
 
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/read_limit.hpp"
 #include "skiff/storage/store/store.hpp"
 #include "snapshot_format.hpp"
 
@@ -15,7 +16,7 @@ namespace {
 
 constexpr std::size_t kKeysPerIteration = 1000;  // keys gathered in one turn of the loop
 constexpr std::size_t kBlockBytes = 1U << 20U;   // a block is closed once it is this large
-constexpr std::size_t kKeysPerWrite = 256;       // keys whose values are in memory together
+constexpr std::size_t kKeysPerWrite = 256;       // most keys with values in memory together
 
 // Call begin(), add() in key order, and finish(). All of them block.
 class SnapshotWriter {
@@ -109,13 +110,23 @@ Task<std::invoke_result_t<Work>> run_off_loop(Env env, Work work) {
   co_return co_await env.blocking->run(std::move(work));
 }
 
+// The size of a value that is paged out is not known, so it counts as the largest.
+std::span<ItemPtr> next_slice(std::span<ItemPtr> rest) {
+  std::size_t room = log_read_limit(kKeysPerWrite);
+  std::size_t count = 0;
+  while (count < std::min(kKeysPerWrite, rest.size()) && room > 0) {
+    if (rest[count++]->is_paged_out()) --room;
+  }
+  return rest.first(count);
+}
+
 // Lets go of each slice once it is written, so that the store can page it out again.
 Task<Result<SnapshotInfo>> write_in_slices(Env env, const Store* store, std::vector<ItemPtr> items,
                                            std::map<std::size_t, Revision> renumbered,
                                            SnapshotWriter* writer) {
   SKIFF_CO_CHECK(co_await run_off_loop(env, [&] { return writer->begin(); }));
-  for (std::size_t from = 0; from < items.size(); from += kKeysPerWrite) {
-    const auto slice = std::span(items).subspan(from, std::min(kKeysPerWrite, items.size() - from));
+  for (std::size_t from = 0; from < items.size();) {
+    const auto slice = next_slice(std::span(items).subspan(from));
     SKIFF_CO_CHECK(co_await store->read_back(slice));
     while (!renumbered.empty() && renumbered.begin()->first < from + slice.size()) {
       const auto next = renumbered.extract(renumbered.begin());
@@ -125,6 +136,7 @@ Task<Result<SnapshotInfo>> write_in_slices(Env env, const Store* store, std::vec
     }
     SKIFF_CO_CHECK(co_await run_off_loop(env, [&] { return writer->add(slice); }));
     std::ranges::fill(slice, nullptr);
+    from += slice.size();
   }
   co_return co_await run_off_loop(env, [&] { return writer->finish(); });
 }

@@ -190,6 +190,13 @@ enum class Integrity : std::uint8_t {
   damaged,   // unreadable, or differs from the majority's; a verified leader replaces it
 };
 
+// Which files of a server have committed writes that the majority lacks, because that went back in
+// time. See "Lost branches" in docs/internals/raft.md.
+enum class Overruled : std::uint8_t {
+  database,  // it is about to be replaced, and the entries stay
+  log,       // the server takes no further part; it must start again without entries and database
+};
+
 struct RaftOptions {
   Id id = 0;
   std::string address;
@@ -208,6 +215,10 @@ struct RaftOptions {
   std::function<void(std::string)> on_entries_repaired;
   // Called with the cause when a damaged inner log was replaced by another server's state.
   std::function<void(std::string)> on_inner_replaced;
+  // Called while the listener still has this server's state. If not set, nothing looks for that.
+  std::function<void(Overruled)> on_overruled;
+  // For the part of a received snapshot that is too large for memory. If empty, all of it is held.
+  std::string spool_directory;
 
   // A follower starts an election after one to two timeouts without a leader's message. A leader
   // steps down after one timeout without contact to a majority. Failover takes two to four
@@ -223,7 +234,8 @@ struct RaftOptions {
   // Bytes of entries retained, in memory and on disk, for lagging followers; those further behind
   // get a snapshot. While a responsive follower is catching up or receiving a snapshot, the second
   // limit or the snapshot's size applies instead. That doubles with each further snapshot it needs
-  // (2x, 4x, 8x), or it might never catch up with a busy cluster.
+  // (2x, 4x, 8x), or it might never catch up with a busy cluster. An eighth of the memory is the
+  // most.
   std::size_t retain_bytes = 8U << 20U;
   std::size_t lagging_retain_bytes = 64U << 20U;
   // Records are buffered for the inner log until they reach this size or age. Meanwhile they are
@@ -267,6 +279,7 @@ struct RaftStatus {
   std::string failure;           // the current problem, for example a full disk
   Integrity integrity = Integrity::unverified;
   bool lost_entries = false;  // it lacks entries that it had stored, so its state may be older
+  bool overruled = false;     // see Overruled::log
   // The address of a server of another cluster that has sent messages in the last ten seconds.
   std::string foreign_server;
   std::vector<PeerStatus> servers;

@@ -40,6 +40,9 @@ enum class CheckScope : std::uint8_t { current, all };
 class RepairableLog : public Log {
  public:
   virtual std::optional<Repair> repair_at_start() const = 0;
+  // The newest revision that was on disk at the start. After a crash, replay() returns a higher
+  // one, which allows for lost volatile records.
+  virtual Revision revision_at_start() const = 0;
   // Whether damage was found that is not repaired yet.
   virtual bool is_damaged() const = 0;
   // Reads the files from the disk while appends continue, and writes nothing. Finding damage sets

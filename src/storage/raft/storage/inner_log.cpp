@@ -170,11 +170,10 @@ Task<void> InnerLog::reopen(const std::function<Result<std::unique_ptr<store::Lo
   }
 }
 
-Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
+Task<void> InnerLog::replace(store::Recovered at, store::StateSource state) {
   const auto lock = co_await mutex_.lock();
   for (;;) {
-    std::vector<Record> copy = *state;
-    auto outcome = co_await log_->replace(at, std::move(copy));
+    auto outcome = co_await store::replace_state(log_.get(), at, state);
     if (outcome) outcome = co_await log_->sync();
     if (outcome) break;
     failure_ = "failed to install snapshot: " + outcome.error().message;

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/storage/store/repair.hpp"
+#include "skiff/storage/store/streamed_state.hpp"
 
 namespace skiff::raft {
 
@@ -74,7 +75,7 @@ class InnerLog {
   // returns another one.
   Task<void> reopen(const std::function<Result<std::unique_ptr<store::Log>>()>* open);
   // Replaces everything with another server's state, retrying until it succeeds.
-  Task<void> replace(store::Recovered at, store::Records state);
+  Task<void> replace(store::Recovered at, store::StateSource state);
   // Null unless the log is of that kind. Hold a Handle while it is used across a suspension.
   store::RepairableLog* repairable() const {
     return dynamic_cast<store::RepairableLog*>(log_.get());

@@ -350,10 +350,12 @@ void Segments::drop_old() {
 // Links take no space, and leave the files in place until they are replaced.
 Result<std::string> Segments::keep_damaged_files(std::span<const std::uint64_t> old) const {
   if (!options_.make_damaged_directory) return std::string();
+  if (old.empty() && ::access(mark_path().c_str(), F_OK) != 0) return std::string();
   SKIFF_TRY(std::string kept, options_.make_damaged_directory());
   kept += "/raft";
   SKIFF_CHECK(files::make_private_directory(kept));
   SKIFF_TRY(const auto earlier, list_segments(kept));
+  if (old.empty() && !earlier.empty()) return std::string();  // a missing log displaces no copy
   for (const std::uint64_t seq : earlier) SKIFF_CHECK(remove_file(kept + "/" + segment_name(seq)));
   std::vector<std::string> names(1, std::string(kMarkName));
   for (const std::uint64_t seq : old) names.push_back(segment_name(seq));

@@ -16,6 +16,7 @@
 #include "skiff/storage/store/data_keys.hpp"
 #include "skiff/storage/store/history_erasure.hpp"
 #include "skiff/storage/store/repair.hpp"
+#include "skiff/storage/store/streamed_state.hpp"
 #include "sqlite/sqlite_base.hpp"
 #include "sqlite/sqlite_reader.hpp"
 #include "sqlite/write_meter.hpp"
@@ -55,6 +56,9 @@ class SqliteFile final : private Connection {
   ~SqliteFile();
 
   Log::Recovered recovered() const noexcept { return recovered_; }
+  Revision revision_at_start() const noexcept {
+    return recovered_.resumable == 0 ? recovered_.revision : newest_on_disk_;
+  }
   // A connection for another thread; destroyed before this is closed.
   Result<std::unique_ptr<SqliteReader>> reader();
 
@@ -70,7 +74,7 @@ class SqliteFile final : private Connection {
   Result<void> sync();
 
   // Replaces all contents with `state`, in which the data keys come first; durable on return.
-  Result<void> replace(const Log::Recovered& at, const std::vector<Record>& state);
+  Result<void> replace(const Log::Recovered& at, const StateSource& state);
 
   // history() and state() need not read before `target` any more.
   void set_compaction_target(Revision target) noexcept {

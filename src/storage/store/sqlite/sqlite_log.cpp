@@ -13,6 +13,7 @@
 #include "sqlite/sqlite_check.hpp"
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
+#include "sqlite/sqlite_state_reader.hpp"
 
 namespace skiff::store {
 namespace {
@@ -37,7 +38,7 @@ Task<void> stop_when_cancelled(Executor executor, std::stop_source stop) {
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
-class SqliteLog final : public RepairableLog, public ErasableLog {
+class SqliteLog final : public RepairableLog, public ErasableLog, public StreamingLog {
  public:
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk,
             std::optional<RepairOptions> repair)
@@ -72,6 +73,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
     }
     SKIFF_TRY(auto file, SqliteFile::open(options_, disk_, meter_.get()));
     SKIFF_CHECK(use_file(std::move(file)));
+    revision_at_start_ = file_->revision_at_start();
     Result<void> history = file_->open_history();
     if (!repair_options_) return history;
     SKIFF_TRY(const std::optional<Error> discarded, file_->check_discarded_writes());
@@ -138,11 +140,11 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
     co_return all;
   }
   Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
-    PagedStateReader pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : keys_per_scan_);
-    co_return co_await pages.next(limit);
+    Pages pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : keys_per_scan_);
+    co_return co_await pages.read(limit);
   }
   std::unique_ptr<StateReader> read_state(Range range, Revision at) override {
-    return std::make_unique<PagedStateReader>(*this, std::move(range), at, keys_per_scan_);
+    return std::make_unique<Pages>(*this, std::move(range), at, keys_per_scan_);
   }
   Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records) override {
     std::vector<Record> all;
@@ -161,6 +163,9 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
   std::set<std::string> take_history_losers() override { return retention_.take_losers(); }
 
   Task<Result<void>> replace(Recovered at, std::vector<Record> state) override {
+    co_return co_await replace_from(at, source_of(state));
+  }
+  Task<Result<void>> replace_from(Recovered at, StateSource state) override {
     auto job = [this, at, state = std::move(state), wall = env_.clock->wall()] {
       now_ = wall;
       auto outcome = file_->replace(at, state);
@@ -225,6 +230,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
   }
 
   std::optional<Repair> repair_at_start() const override { return repair_at_start_; }
+  Revision revision_at_start() const override { return revision_at_start_; }
   bool is_damaged() const override { return damaged_; }
 
   Task<Result<void>> check(CheckScope scope) override {
@@ -270,6 +276,9 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
   }
 
  private:
+  using Pages = SqliteStateReader<SqliteLog>;
+  friend Pages;
+
   Result<void> use_file(std::unique_ptr<SqliteFile> file) {
     if (repair_options_) SKIFF_CHECK(file->open_descriptor());
     SKIFF_TRY(reader_, file->reader());
@@ -383,59 +392,6 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
     }
     co_return Result<void>();
   }
-
-  // Searches one subrange at a time, and serves pages from its results.
-  class PagedStateReader final : public StateReader {
-   public:
-    PagedStateReader(SqliteLog& log, Range range, Revision at, std::size_t limit)
-        : log_(log),
-          range_(range),
-          rest_(std::move(range)),
-          at_(at),
-          max_results_(limit),
-          registration_(log.reader_revisions_.insert(at)) {
-      log_.pin();
-    }
-    ~PagedStateReader() override {
-      log_.reader_revisions_.erase(registration_);
-      log_.pin();
-    }
-    PagedStateReader(const PagedStateReader&) = delete;
-    PagedStateReader& operator=(const PagedStateReader&) = delete;
-
-    Task<Result<std::vector<Record>>> next(std::size_t limit) override {
-      std::vector<Record> all;
-      SKIFF_CO_CHECK(log_.retention_.check(range_, at_));
-      while (!done_ && (limit == 0 || all.size() < limit)) {
-        if (!search_) {
-          search_ = std::make_shared<SqliteReader::Search>();
-          search_->range = rest_;
-          search_->until = at_;
-          search_->state = true;
-          search_->max_results = max_results_;
-          SKIFF_CO_CHECK(co_await log_.run_search(search_));
-          search_->truncate(0);
-        }
-        SKIFF_CO_CHECK(co_await log_.fetch(search_, limit, &all));
-        if (!search_->newest.empty()) continue;
-        done_ = search_->range.end == rest_.end;
-        rest_.begin = search_->range.end;
-        search_.reset();
-      }
-      // Records compacted during the read may be missing.
-      SKIFF_CO_CHECK(log_.retention_.check(range_, at_));
-      co_return all;
-    }
-
-   private:
-    SqliteLog& log_;
-    Range range_, rest_;
-    Revision at_;
-    std::size_t max_results_;
-    std::multiset<Revision>::iterator registration_;
-    SearchPtr search_;
-    bool done_ = false;
-  };
 
   void pin() {
     const Revision oldest = reader_revisions_.empty() ? 0 : *reader_revisions_.begin();
@@ -556,6 +512,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog {
   bool repairing_ = false;                    // event loop only
   Signal repair_ended_{env_.executor};        // event loop only
   std::optional<Repair> repair_at_start_;     // constant after replay()
+  Revision revision_at_start_ = 0;            // constant after open()
   Repair repair_;                             // the one that is due
   std::unique_ptr<WriteMeter> meter_;
   std::unique_ptr<SqliteFile> file_;

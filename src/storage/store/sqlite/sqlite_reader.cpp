@@ -280,6 +280,20 @@ Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t limi
   return fetch_all(take(search, limit), search.position);
 }
 
+// The size of a version is known only once it is read.
+Result<std::vector<Record>> SqliteReader::fetch_page(Search& search, std::size_t limit,
+                                                     std::size_t bytes) {
+  std::vector<Record> page;
+  for (std::size_t read = 0; read < bytes && page.size() < limit && !search.newest.empty();) {
+    SKIFF_TRY(auto next, fetch(search, 1));
+    for (Record& record : next) {
+      read += record.item->value.size() + record.item->key.size() + sizeof(Item);
+      page.push_back(std::move(record));
+    }
+  }
+  return page;
+}
+
 // A superseded version is archived together with the record that superseded it.
 Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> records) {
   std::vector<FetchRequest> requests;

@@ -57,6 +57,8 @@ class SqliteReader final : private Connection {
   // Reads the next results and removes them from `search`: at most `limit`, and at most a few
   // hundred.
   Result<std::vector<Record>> fetch(Search& search, std::size_t limit = SIZE_MAX);
+  // The same, but it stops once their values have `bytes`.
+  Result<std::vector<Record>> fetch_page(Search& search, std::size_t limit, std::size_t bytes);
   // Returns the versions that `records`, which are in revision order, superseded.
   Result<std::vector<Record>> superseded_by(std::span<const Record> records);
 

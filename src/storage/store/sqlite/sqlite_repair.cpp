@@ -113,7 +113,7 @@ Result<void> SqliteFile::write_staged(const RepairOptions& repair, Revision revi
     SKIFF_TRY(const auto file, open(options, disk));
     if (const Result<void> kept = file->fill_with_history(*this, repair, revision, state); !kept) {
       log::warn("store", "dropping the history", {{"cause", kept.error()}});
-      SKIFF_CHECK(file->replace({revision, revision, revision}, state));
+      SKIFF_CHECK(file->replace({revision, revision, revision}, source_of(state)));
     }
     rows = file->digest_.current.rows;
     SKIFF_CHECK(file->close());

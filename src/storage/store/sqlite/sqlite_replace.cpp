@@ -3,7 +3,7 @@
 
 namespace skiff::store {
 
-Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Record>& state) {
+Result<void> SqliteFile::replace(const Log::Recovered& at, const StateSource& state) {
   SKIFF_CHECK(mark_open());
   Metadata metadata = metadata_;
   metadata.compacted = at.revision;  // a snapshot has no history
@@ -11,22 +11,25 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Rec
   metadata.clean = false;  // earlier watches cannot resume
   metadata.archived_revision = at.revision;
   metadata.history_bytes = 0;
+  Result<void> read;
   const auto body = [&] {
     if (const int code = exec("DELETE FROM records; DELETE FROM history"); code != SQLITE_OK) {
       return code;
     }
     digest_.current = RowDigest();
-    for (const Record& record : state) {
-      if (record.erase) continue;
-      if (const int code = insert(record, 0); code != SQLITE_OK) return code;
-    }
+    int inserted = SQLITE_OK;
+    read = state([&](const Record& record) {
+      if (!record.erase && inserted == SQLITE_OK) inserted = insert(record, 0);
+    });
+    if (inserted != SQLITE_OK) return inserted;
+    if (!read) return SQLITE_ABORT;
     if (before_compaction_ && at.revision > floors_.common())
       before_compaction_(HistoryFloors(std::max(at.revision, compacted())));
     const int code = write_floors(HistoryFloors(at.revision));
     return code == SQLITE_OK ? write_metadata(metadata) : code;
   };
   durable_revision_.remove();  // the new state may end before what was on disk until now
-  SKIFF_CHECK(transaction(body));
+  if (Result<void> written = transaction(body); !written) return read ? written : read;
   if (syncs_every_commit()) durable_revision_.write(at.revision);
   metadata_ = metadata;
   floors_ = HistoryFloors(at.revision);

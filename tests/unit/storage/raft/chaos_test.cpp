@@ -18,6 +18,7 @@ struct Chaos {
     c.apply_bytes = 2'000;
     c.chunk_bytes = 1'000;
     c.power_cuts = true;
+    c.on_overruled = [](Overruled) { FAIL_CHECK("a server was overruled, but no disk went back"); };
   }
   Cluster c;
   SeededRandom random;

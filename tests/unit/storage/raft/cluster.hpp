@@ -315,6 +315,7 @@ struct Cluster {
   std::size_t chunk_bytes = 512U << 10U;
   std::size_t entry_bytes = 1U << 20U;
   bool power_cuts = false;
+  std::function<void(Overruled)> on_overruled;
 
   ~Cluster() {
     for (auto& [id, node] : nodes) stop(id);
@@ -362,6 +363,7 @@ struct Cluster {
     options.on_entries_repaired = [disk = node.disk](std::string what) {
       disk->repairs.push_back(std::move(what));
     };
+    options.on_overruled = on_overruled;
     options.network = node.network.get();
     options.entries = node.entries.get();
     options.retain_bytes = retain_bytes;

@@ -176,7 +176,8 @@ TEST_CASE("recovery: a server that lost entries does not elect one that lacks th
   c.restart(3 - damaged);
   c.check_recovers();
   CHECK(c.nodes[damaged].disk->repairs.size() == 1);
-  CHECK(fs::exists(c.nodes[damaged].disk->directory + "-damaged/raft"));
+  const bool has_remains = fault != Fault::all_missing;
+  CHECK(fs::exists(c.nodes[damaged].disk->directory + "-damaged/raft") == has_remains);
   c.crash(3 - damaged);  // and it votes again
   c.check_recovers();
 }

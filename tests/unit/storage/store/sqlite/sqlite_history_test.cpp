@@ -111,7 +111,8 @@ class HistoryModel {
         REQUIRE(at < log_->compacted_in(range));
         return;
       }
-      more = page->size() == limit;
+      REQUIRE(page->size() <= limit);
+      more = !page->empty();
       std::move(page->begin(), page->end(), std::back_inserter(got));
       append();
     }
@@ -301,6 +302,18 @@ TEST_CASE("the largest namespace loses its history first") {
   machine.stop();
 }
 
+TEST_CASE("a page of the state is bounded in bytes") {
+  Directory directory;
+  Machine machine(directory.file());
+  machine.options.durability = Durability::relaxed;
+  REQUIRE(machine.start().has_value());
+  for (const char* key : {"a", "b", "c", "d", "e"})
+    REQUIRE(machine.commit(put(key, std::string(300'000, 'x'))).has_value());
+  const auto reader = machine.log->read_state(Range(), machine.store->revision());
+  for (const std::size_t expected : {2U, 2U, 1U, 0U})
+    CHECK(machine.loop.run(reader->next(1000)).value().size() == expected);
+}
+
 // More keys than one scan collects.
 TEST_CASE("a large state is read in pages while it changes") {
   constexpr int kKeys = 30'000;
@@ -329,7 +342,7 @@ TEST_CASE("a large state is read in pages while it changes") {
   for (bool more = true; more; ++pages) {
     const auto page = machine.loop.run(reader->next(1000));
     REQUIRE(page.has_value());
-    more = page->size() == 1000;
+    more = !page->empty();
     for (const Record& record : *page) {
       const bool changed = expected >= 20'000 && expected < 22'000;
       if (changed && expected % 7 == 3) ++expected;
@@ -341,7 +354,7 @@ TEST_CASE("a large state is read in pages while it changes") {
     if (pages < 15) write(pages * 2000, (pages + 1) * 2000, std::string(200, 'x'));
   }
   CHECK(expected == kKeys);
-  CHECK(pages == 30);
+  CHECK((pages > 30 && pages <= 46));  // each scan may end with a short page
   CHECK(machine.log->compacted() <= at);
   reader.reset();
   for (int i = 0; i < kKeys; i += 1000) write(i, i + 1000, std::string(200, 'y'));
