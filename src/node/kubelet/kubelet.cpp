@@ -98,7 +98,8 @@ class Kubelet::Impl {
       });
     }
     volumes_.set_csi(&csi_);
-    volumes_.lost_pods().set_node_check([this] { return node_.is_deleted(); });
+    const auto report_lost = std::bind_front(&NodeReporter::event, &node_, "Warning", "PodLost");
+    volumes_.lost_pods().set_node([this] { return node_.is_deleted(); }, report_lost);
     csi_.on_in_use_change([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());

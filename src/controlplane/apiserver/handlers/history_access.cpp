@@ -88,7 +88,11 @@ Task<Result<void>> HistoryAccess::check_read(const Context* c, store::Revision r
 Task<Result<void>> HistoryAccess::check_watch(const Context* c, store::Revision revision) {
   const Result<bool> allowed = co_await allows(c, revision);
   if (!allowed && allowed.error().code != Code::expired) co_return allowed.error();
-  if (allowed && *allowed) co_return Result<void>();
+  // A node resumes from a revision that it has seen. If no server has that, the state has gone back
+  // in time, and the node would miss all changes until the revision is reached again.
+  const bool is_lost = revision > registry_.store().revision() &&
+                       std::ranges::count(c->user->groups, "system:nodes") != 0;
+  if (allowed && *allowed && !is_lost) co_return Result<void>();
   co_return registry::watch_expired(revision, registry_.store().revision());
 }
 

@@ -111,7 +111,8 @@ Task<bool> PodWorker::clean_up() {
   const bool stopped = co_await sandbox_.stop();
   if (has_running_containers()) co_return false;  // its volumes are still in use
   Result<void> kept;
-  if (pod_.removed()) kept = co_await ctx_.volumes.lost_pods().keep_data_if_lost(pod_->uid());
+  if (pod_.removed())
+    kept = co_await ctx_.volumes.lost_pods().keep_data_if_lost(pod_->uid(), pod_.ptr());
   if (!kept)
     log::warn("kubelet", "failed to clean up a pod",
               {{"uid", pod_->uid()}, {"error", kept.error()}});

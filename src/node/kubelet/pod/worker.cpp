@@ -215,7 +215,10 @@ Task<TimePoint> PodWorker::sync() {
     containers_.save_again();
     if (lifecycle.terminal()) co_await save_terminal_state();
   }
-  if (co_await sandbox_.restore()) co_await volumes_.restore();
+  if (co_await sandbox_.restore()) {
+    co_await volumes_.restore();
+    co_await ctx_.volumes.lost_pods().record(pod());
+  }
   co_await containers_.read_termination_messages();
   // A pod that has ended saves its final status next, which includes that of its containers.
   if (!lifecycle.terminal() && (has_running_containers() || !plan(*pod_, observe()).finished)) {
@@ -345,6 +348,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
   }
   // Attaching a volume, and a driver that starts together with the pod, take a few attempts.
   SKIFF_CO_CHECK(co_await volumes_.mount(sandbox_failures_ >= 3));
+  co_await ctx_.volumes.lost_pods().record(pod());
   const PodPtr current = pod();
   if (const Result<void> prepared = co_await ctx_.claims.prepare(current); !prepared) {
     pod_.event("Warning", "FailedPrepareDynamicResources",
