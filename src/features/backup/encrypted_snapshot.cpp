@@ -338,6 +338,13 @@ Result<SnapshotInfo> verify_with_keys(const std::string& path, const std::string
   return verify_snapshot(path, membership::Encryption::decryptor(keys, "pki/encryption.keys"));
 }
 
+template <class Read>
+auto try_passphrase(const Passphrase& passphrase, const Read& read) {
+  auto result = read(passphrase.text);
+  if (result || result.error().code != Code::unauthorized) return result;
+  return read(passphrase.alternative());
+}
+
 }  // namespace
 
 Result<SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor) {
@@ -368,8 +375,8 @@ Error missing_root_keys() {
       "the original server");
 }
 
-Result<SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
-                                      store::EncryptorPtr encryptor) {
+static Result<SnapshotInfo> verify_in_memory(const std::string& path, const std::string& passphrase,
+                                             store::EncryptorPtr encryptor) {
   const UniqueFd memory(::memfd_create("snapshot", MFD_CLOEXEC));
   if (memory.get() < 0) return errno_error(errno, "failed to create a file in memory");
   Reader reader(path, passphrase, "");
@@ -380,6 +387,12 @@ Result<SnapshotInfo> verify_encrypted(const std::string& path, const std::string
   SKIFF_CHECK(reader.root_keys() ? verify_with_keys(state, *reader.root_keys())
                                  : verify_snapshot(state, std::move(encryptor)));
   return opened.info;
+}
+
+Result<SnapshotInfo> verify_encrypted(const std::string& path, const Passphrase& passphrase,
+                                      store::EncryptorPtr encryptor) {
+  return try_passphrase(
+      passphrase, [&](const std::string& text) { return verify_in_memory(path, text, encryptor); });
 }
 
 bool is_encrypted(const std::string& path) {
@@ -405,17 +418,18 @@ Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
   SKIFF_CHECK(add_keys(writer, keys, info.time));
   SKIFF_CHECK(add_snapshot(writer, info));
   SKIFF_CHECK(writer.close());
-  SKIFF_CHECK(check_encrypted(writer.file().temporary_path(), passphrase));
+  SKIFF_CHECK(Reader(writer.file().temporary_path(), passphrase, "").run());
   return writer.file().commit();
 }
 
-Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase) {
-  return Reader(path, passphrase, "").run();
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const Passphrase& passphrase) {
+  return decrypt_snapshot(path, passphrase, "");
 }
 
-Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const Passphrase& passphrase,
                                            const std::string& directory) {
-  return Reader(path, passphrase, directory).run();
+  return try_passphrase(
+      passphrase, [&](const std::string& text) { return Reader(path, text, directory).run(); });
 }
 
 }  // namespace skiff::backup

@@ -9,6 +9,7 @@
 
 #include <string>
 
+#include "passphrase.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/random.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
@@ -35,7 +36,7 @@ bool is_encrypted(const std::string& path);
 Result<store::SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor);
 // The same for an encrypted snapshot, in memory. If it includes no root keys, it needs
 // `encryptor`, which has those that the user keeps elsewhere.
-Result<store::SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
+Result<store::SnapshotInfo> verify_encrypted(const std::string& path, const Passphrase& passphrase,
                                              store::EncryptorPtr encryptor);
 
 // For a snapshot without keys: fails if a server would not start with those in `data_dir`. If there
@@ -56,9 +57,9 @@ struct EncryptedSnapshot {
 };
 // Verifies the whole file. Fails with unauthorized for a wrong passphrase, and with invalid if it
 // is truncated, modified or not a snapshot, or if a server would not start with its keys.
-Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase);
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const Passphrase& passphrase);
 // Verifies and extracts the file into `directory`, which may hold partial output after a failure.
-Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const Passphrase& passphrase,
                                            const std::string& directory);
 
 }  // namespace skiff::backup

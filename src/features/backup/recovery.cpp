@@ -39,7 +39,7 @@ Result<LoadedSnapshot> load_own_snapshot(const std::string& path, const RestoreR
   std::string file = path;
   if (is_encrypted(path)) {
     if (r.passphrase_file.empty()) return bad_request(path + " needs its passphrase file");
-    SKIFF_TRY(const std::string passphrase, read_passphrase(r.passphrase_file, false));
+    SKIFF_TRY(const Passphrase passphrase, read_passphrase(r.passphrase_file, false));
     SKIFF_CHECK(decrypt_snapshot(path, passphrase, stage));
     file = stage + "/state.snapshot";
   }

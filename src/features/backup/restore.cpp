@@ -136,7 +136,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
 
 // Reads a passphrase without echo. Ctrl-C is read as a character, because a signal would leave echo
 // off and staged files on disk.
-Result<std::string> prompt_passphrase() {
+Result<Passphrase> prompt_passphrase() {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {
     return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
@@ -157,7 +157,7 @@ Result<std::string> prompt_passphrase() {
   ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
   print_err("\n");
   if (out.empty()) return bad_request("no passphrase was given");
-  return out;
+  return Passphrase{std::move(out)};
 }
 
 Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::string& file,
@@ -169,9 +169,9 @@ Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::
     SKIFF_CHECK(check_local_keys(r.data_dir));
     return out;
   }
-  SKIFF_TRY(const std::string passphrase, r.passphrase_file.empty()
-                                              ? prompt_passphrase()
-                                              : read_passphrase(r.passphrase_file, false));
+  SKIFF_TRY(const Passphrase passphrase, r.passphrase_file.empty()
+                                             ? prompt_passphrase()
+                                             : read_passphrase(r.passphrase_file, false));
   SKIFF_TRY(EncryptedSnapshot encrypted, decrypt_snapshot(file, passphrase, stage));
   out.snapshot = stage + "/state.snapshot";
   out.pki = stage + "/pki";

@@ -4,6 +4,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/program/membership/join.hpp"
 #include "skiff/program/membership/membership.hpp"
+#include "skiff/storage/store/read_limit.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -20,7 +21,7 @@ Result<void> recheck_snapshot(const std::string& passphrase_file,
     return {};
   }
   if (passphrase_file.empty()) return bad_request(path + " needs a passphrase");
-  SKIFF_TRY(const std::string passphrase, read_passphrase(passphrase_file, false));
+  SKIFF_TRY(const Passphrase passphrase, read_passphrase(passphrase_file, false));
   SKIFF_CHECK(check_encrypted(path, passphrase));
   return {};
 }
@@ -40,7 +41,8 @@ Task<Changes> find_changes(store::Store* store, store::Revision after) {
   constexpr std::size_t kRecordsPerRead = 100;
   const std::vector<store::Range> expendable = membership::expendable_keys();
   for (const store::Revision until = store->revision(); after < until;) {
-    const auto records = co_await store->history({}, after, until, kRecordsPerRead);
+    const std::size_t limit = store::log_read_limit(kRecordsPerRead);
+    const auto records = co_await store->history({}, after, until, limit);
     if (!records) co_return Changes::unknown;
     if (records->empty()) break;
     for (const store::Record& record : *records) {
@@ -81,10 +83,10 @@ SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeO
   // The file is read each time: a new passphrase counts from the next snapshot on.
   o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
                                              const std::string& encrypted) -> Result<void> {
-    SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
+    SKIFF_TRY(const Passphrase passphrase, read_passphrase(file, true));
     ClusterKeys current_keys = keys;
     current_keys.encryption = encryption.keys_for_snapshot();
-    return encrypt_snapshot(*env.random, passphrase, current_keys, snapshot, encrypted);
+    return encrypt_snapshot(*env.random, passphrase.text, current_keys, snapshot, encrypted);
   };
   return o;
 }
@@ -112,11 +114,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
     how.min_free_percent = min_free_percent;
     return store::save_snapshot(env, store, std::move(path), std::move(how));
   };
-  if (!settings.interval && server.scope.only_copy) {
-    use_default_schedule(scheduler);
-    if (store.may_lag())
-      scheduler.is_scheduled = std::bind_front(membership::is_only_member, options.data_dir);
-  }
+  if (!settings.interval && server.scope.only_copy) use_default_schedule(scheduler);
   scheduler.changes = std::bind_front(find_changes, &store);
   scheduler.barrier = [&store] { return store.barrier(); };
   SnapshotUploader::Options upload;

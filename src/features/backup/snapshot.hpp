@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "passphrase.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/features/backup/cluster_state.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
@@ -33,8 +34,6 @@ struct SnapshotSchedulerOptions {
   std::string created;   // file outside it that lists what was created there (created_files.hpp)
   Duration every{};      // 0: only on demand
   std::size_t keep = 5;  // number of verified snapshots to retain
-  // If set, the schedule pauses while this returns false. Blocks.
-  std::function<bool()> is_scheduled;
   // The intervals before the first few snapshots, while a new cluster is being set up.
   std::vector<Duration> first_intervals;
   // Older snapshots are retained only while all stay within both limits.
@@ -95,7 +94,6 @@ class SnapshotScheduler {
   Task<Duration> initial_delay();
   Duration next_interval() const;
   Task<Changes> changes();
-  Task<bool> is_paused();
 
   Env env_;
   SnapshotSchedulerOptions options_;
@@ -116,7 +114,7 @@ std::vector<std::string> list_snapshots(const std::string& directory);
 // Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, decrypting each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
-                                                      const std::string& passphrase,
+                                                      const Passphrase& passphrase,
                                                       const LocalKeys& keys);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns

@@ -196,7 +196,7 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
 }
 
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
-  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(arguments.passphrase_file, true));
+  SKIFF_CO_TRY(const Passphrase passphrase, read_passphrase(arguments.passphrase_file, true));
   const bool is_remote = s3::ObjectUrl::has_scheme(arguments.path);
   s3::ObjectUrl location;
   if (is_remote) {
@@ -212,7 +212,7 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   const ScopeExit remove_upload([&] { ::unlink(upload.c_str()); });
   std::string path = arguments.path.empty() ? encrypted_name(env, info) : arguments.path;
   if (is_remote) path = upload;
-  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, plain.path, path));
+  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase.text, keys, plain.path, path));
   info.bytes = fs::file_size(path);
   if (is_remote) {
     if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
@@ -312,7 +312,7 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
   if (s3::ObjectUrl::has_scheme(arguments.path))
     co_return co_await list_bucket(env, std::move(arguments));
   if (!arguments.path.empty()) {
-    std::string passphrase;
+    Passphrase passphrase;
     if (!arguments.passphrase_file.empty()) {
       SKIFF_CO_TRY(passphrase, read_passphrase(arguments.passphrase_file, false));
     }

@@ -5,11 +5,6 @@
 #include "skiff/program/daemon/settings.hpp"
 
 namespace skiff::backup {
-namespace {
-
-constexpr std::size_t kMinPassphrase = 12;
-
-}  // namespace
 
 void add_s3_flags(cmdutil::Flags& f, s3::Settings& s) {
   f.add("s3-endpoint", &s.endpoint, "URL",
@@ -29,7 +24,7 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.group("Snapshots and backup");
   f.add("snapshot-schedule", &settings.interval, "DURATION",
         "interval between automatic snapshots, which are taken only after changes; 0 for none "
-        "(default: 12h while this is the only server, without etcd; otherwise 0)",
+        "(default: 12h; 0 with etcd and in a local cluster)",
         daemon::empty_means(settings.interval, cmdutil::parse_duration));
   f.add("snapshot-auto-restore", &settings.auto_restore, "",
         "if a single server cannot repair its database, go back to the newest intact snapshot in "
@@ -71,20 +66,6 @@ Result<void> check_snapshot_files(const SnapshotTargets& targets) {
   if (!targets.passphrase_file.empty()) SKIFF_CHECK(read_passphrase(targets.passphrase_file, true));
   if (targets.s3_url.empty()) return {};
   return s3::Settings(targets.s3).complete(s3::process_environment());
-}
-
-Result<std::string> read_passphrase(const std::string& file, bool for_encryption) {
-  SKIFF_TRY(const auto text, annotate(files::read(file), "failed to read passphrase"));
-  std::string out(trim(std::string_view(text).substr(0, text.find('\n')), "\r"));
-  if (out.empty())
-    return bad_request("invalid passphrase: the first line of " + file + " is empty");
-  if (for_encryption && out.size() < kMinPassphrase) {
-    return bad_request(
-        fmt::format("the passphrase in {} is too short: expected {} characters or more; generate "
-                    "one with \"openssl rand -base64 24\"",
-                    file, kMinPassphrase));
-  }
-  return out;
 }
 
 }  // namespace skiff::backup

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <string>
 
+#include "passphrase.hpp"
 #include "s3/settings.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
@@ -17,7 +18,7 @@ struct SnapshotTargets {
   s3::Settings s3;
 };
 
-// As in k3s. It applies to a server that has the only copy of its state.
+// As in k3s. It applies to each server with a database, except those of local clusters.
 inline constexpr Duration kDefaultSnapshotInterval = std::chrono::hours(12);
 
 // The snapshot flags of `skiff server`.
@@ -39,8 +40,5 @@ void add_snapshot_flags(cmdutil::Flags& flags, SnapshotSettings& settings);
 Result<void> check_snapshot_flags(const SnapshotSettings& settings);
 // Checks the passphrase and the S3 settings. Blocks.
 Result<void> check_snapshot_files(const SnapshotTargets& targets);
-
-// Returns the first line of `file`. With `for_encryption`, weak passphrases are rejected.
-Result<std::string> read_passphrase(const std::string& file, bool for_encryption);
 
 }  // namespace skiff::backup

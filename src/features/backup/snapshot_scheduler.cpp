@@ -119,12 +119,12 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
   return files::write_created(options.created, kept);
 }
 
-SnapshotEntry describe_file(const fs::path& path, const std::string& passphrase,
+SnapshotEntry describe_file(const fs::path& path, const Passphrase& passphrase,
                             const LocalKeys& keys) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
   SnapshotEntry row{.file = name, .encrypted = encrypted};
-  if (encrypted && passphrase.empty()) {
+  if (encrypted && passphrase.text.empty()) {
     std::error_code ec;
     const auto parsed = SnapshotName::parse(name);
     if (const auto bytes = fs::file_size(path, ec); !ec) row.bytes = bytes;
@@ -157,7 +157,7 @@ std::vector<std::string> list_snapshots(const std::string& directory) {
 }
 
 Result<std::vector<SnapshotEntry>> describe_snapshots(const std::string& directory,
-                                                      const std::string& passphrase,
+                                                      const Passphrase& passphrase,
                                                       const LocalKeys& keys) {
   std::error_code ec;
   std::vector<std::string> names;
@@ -273,12 +273,12 @@ Task<Result<SnapshotReport>> SnapshotScheduler::report() {
   std::function<Result<Entries>()> list_files = [directory,
                                                  keys = options_.local_keys]() -> Result<Entries> {
     if (!cmdutil::path_exists(directory)) return Entries();
-    return describe_snapshots(directory, "", keys());
+    return describe_snapshots(directory, {}, keys());
   };
   SKIFF_CO_TRY(Entries items,
                co_await listings_.run(directory, kListingTimeout, std::move(list_files)));
   const std::string last = last_time_ != WallTime{} ? format_time(last_time_) : "";
-  const Duration every = co_await is_paused() ? Duration::zero() : options_.every;
+  const Duration every = options_.every;
   co_return SnapshotReport{directory, every / 1s, options_.keep, last, failure_, std::move(items)};
 }
 
@@ -314,11 +314,6 @@ Task<Changes> SnapshotScheduler::changes() {
   co_return found;
 }
 
-Task<bool> SnapshotScheduler::is_paused() {
-  if (!options_.is_scheduled) co_return false;
-  co_return !co_await env_.blocking->run([this] { return options_.is_scheduled(); });
-}
-
 Task<Duration> SnapshotScheduler::initial_delay() {
   Result<std::vector<std::string>> listed = co_await list_directory();
   if (!listed) co_return Duration::zero();  // the first snapshot reports it
@@ -350,7 +345,6 @@ Task<void> SnapshotScheduler::run() {
         env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
     co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
     wait = std::min(options_.every, kRetryDelay);
-    if (co_await is_paused()) continue;
     // A server that is cut off sees no changes either. An election, as after a start, ends sooner.
     Result<void> current = co_await catch_up();
     for (int attempt = 0; !current && attempt < kBarrierRetries; ++attempt) {

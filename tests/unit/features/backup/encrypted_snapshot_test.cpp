@@ -71,7 +71,7 @@ TEST_CASE("an encrypted snapshot contains the state and the keys") {
   CHECK((fs::status(encrypted).permissions() & fs::perms(077)) == fs::perms::none);
   const std::string out = b.dir.path + "/out";
   fs::create_directory(out);
-  const auto opened = decrypt_snapshot(encrypted, "passphrase", out);
+  const auto opened = decrypt_snapshot(encrypted, {"passphrase"}, out);
   REQUIRE(test::ok(opened));
   CHECK(opened->info.revision == b.info.revision);
   CHECK(opened->info.keys == 1);
@@ -89,7 +89,7 @@ TEST_CASE("an incomplete encrypted snapshot is rejected with a reason") {
   REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
   const std::string whole = read(encrypted);
   const auto problem = [&](const std::string& passphrase) {
-    const auto checked = check_encrypted(encrypted, passphrase);
+    const auto checked = check_encrypted(encrypted, {passphrase});
     return checked ? "" : checked.error().message;
   };
   CHECK(problem("passphrase").empty());
