@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "commands.hpp"
+#include "later_snapshots.hpp"
 #include "lost_objects.hpp"
 #include "recovery.hpp"
 #include "routes.hpp"
@@ -16,7 +17,7 @@
 namespace skiff::backup {
 namespace {
 
-class BackupFeature final : public Feature {
+class BackupFeature final : public Feature, public membership::StateCopies {
  public:
   Maturity maturity() const override { return Maturity::stable; }
 
@@ -37,18 +38,22 @@ class BackupFeature final : public Feature {
   Task<Result<bool>> replace_database(Env env, const daemon::NodeOptions* server,
                                       const membership::Encryption* encryption,
                                       std::string damage) override {
+    const RestoreRequest request = own_snapshots(*server);
     if (membership::is_only_member(server->data_dir)) {
       const Result<bool> repaired =
-          co_await repair_only_member(env, server->data_dir, encryption->encryptor(), damage);
+          co_await repair_only_member(env, request, encryption->encryptor(), damage);
       if (!repaired || *repaired) co_return repaired;
     }
     if (!settings_.auto_restore) co_return false;
-    RestoreRequest request;
-    request.path = settings_.directory_for(server->data_dir);
-    request.data_dir = server->data_dir;
-    request.passphrase_file = settings_.targets.passphrase_file;
     SKIFF_CO_CHECK(co_await restore_newest_snapshot(env, request, encryption->encryptor(), damage));
     co_return true;
+  }
+
+  Task<std::optional<membership::LostState>> find_later_copy(Env env,
+                                                             const daemon::NodeOptions* server,
+                                                             const store::Store* store,
+                                                             store::Revision revision) override {
+    return find_later_snapshot(env, own_snapshots(*server), store, revision);
   }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
@@ -112,6 +117,14 @@ class BackupFeature final : public Feature {
   }
 
  private:
+  RestoreRequest own_snapshots(const daemon::NodeOptions& server) const {
+    RestoreRequest request;
+    request.path = settings_.directory_for(server.data_dir);
+    request.data_dir = server.data_dir;
+    request.passphrase_file = settings_.targets.passphrase_file;
+    return request;
+  }
+
   SnapshotSettings settings_;
   std::optional<BlockingPool> thread_;  // for the snapshot directory, which may be a network mount
   std::unique_ptr<ServerSnapshots> snapshots_;

@@ -10,10 +10,13 @@
 #include "skiff/api/views/storage.hpp"
 #include "skiff/api/wellknown/lost_state.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/membership/lost_state.hpp"
 
 namespace skiff::backup {
 namespace {
 
+using membership::describe_key;
+using membership::kLastRestoreKey;
 using AnyObject = api::metav1::PartialObjectMetadata;
 
 constexpr std::string_view kNodeKeys = "/core/nodes/";
@@ -21,7 +24,6 @@ constexpr std::string_view kVolumeKeys = "/core/persistentvolumes/";
 constexpr std::string_view kClaimKeys = "/core/persistentvolumeclaims/";
 constexpr std::string_view kApiServiceKeys = "/apiregistration.k8s.io/apiservices/";
 constexpr std::string_view kSecretKeys = "/core/secrets/";
-constexpr const char* kLastRestoreKey = "/skiff/last-restore";  // its value is kStateRestored's
 
 // Null for one of skiff's own records.
 api::Value stored_object(const store::Record& record) {
@@ -241,19 +243,6 @@ std::vector<std::string> protect_dependents(ClusterState& state) {
   for (const std::string& key : missing)
     lines.push_back(describe_key(key) + ": missing; create it again for the objects that need it");
   return lines;
-}
-
-std::string describe_key(std::string_view key) {
-  std::string out(key.substr(0, 1000));
-  std::ranges::replace_if(
-      out, [](unsigned char c) { return c < ' ' || c > '~'; }, '?');
-  std::string_view rest = out;
-  const std::string_view before = next_token(rest, '/');
-  const std::string_view group = next_token(rest, '/');
-  const std::string_view plural = next_token(rest, '/');
-  if (!before.empty() || rest.empty() || group == "skiff") return '"' + out + '"';
-  if (group == "core") return fmt::format("{} {}", plural, rest);
-  return fmt::format("{}.{} {}", plural, group, rest);
 }
 
 }  // namespace skiff::backup

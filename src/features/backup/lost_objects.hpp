@@ -23,7 +23,4 @@ void announce_restore(ClusterState& state);
 // each missing object that others need.
 std::vector<std::string> protect_dependents(ClusterState& state);
 
-// "/apps/deployments/default/web" becomes "deployments.apps default/web". The result is printable.
-std::string describe_key(std::string_view key);
-
 }  // namespace skiff::backup

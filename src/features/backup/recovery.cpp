@@ -3,14 +3,15 @@
 #include <fmt/ranges.h>
 
 #include <filesystem>
-#include <ranges>
 
 #include "encrypted_snapshot.hpp"
+#include "later_snapshots.hpp"
 #include "lost_objects.hpp"
 #include "skiff/features/backup/staging_directory.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
+#include "skiff/node/kubelet/seen_pods.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
@@ -28,6 +29,8 @@
 namespace skiff::backup {
 namespace {
 
+using membership::describe_key;
+
 struct LoadedSnapshot {
   store::SnapshotInfo info;
   ClusterState state;
@@ -36,13 +39,7 @@ struct LoadedSnapshot {
 Result<LoadedSnapshot> load_own_snapshot(const std::string& path, const RestoreRequest& r,
                                          const store::EncryptorPtr& encryptor,
                                          const std::string& stage) {
-  std::string file = path;
-  if (is_encrypted(path)) {
-    if (r.passphrase_file.empty()) return bad_request(path + " needs its passphrase file");
-    SKIFF_TRY(const Passphrase passphrase, read_passphrase(r.passphrase_file, false));
-    SKIFF_CHECK(decrypt_snapshot(path, passphrase, stage));
-    file = stage + "/state.snapshot";
-  }
+  SKIFF_TRY(const std::string file, unpack_snapshot(path, r.passphrase_file, stage));
   SKIFF_TRY(store::SnapshotInfo info, verify_snapshot(file, encryptor));
   SKIFF_TRY(const std::string cluster, membership::read_permanent_id(r.data_dir + "/pki"));
   if (info.cluster != cluster) return invalid(path + " belongs to a different cluster");
@@ -57,9 +54,8 @@ Result<LoadedSnapshot> load_newest_snapshot(const RestoreRequest& r,
                                             const std::string& stage) {
   if (std::error_code ec; std::filesystem::is_regular_file(r.path, ec))
     return load_own_snapshot(r.path, r, encryptor, stage);
-  const std::vector<std::string> names = list_snapshots(r.path);
-  for (const std::string& name : names | std::views::reverse) {
-    Result<LoadedSnapshot> loaded = load_own_snapshot(r.path + "/" + name, r, encryptor, stage);
+  for (const ListedSnapshot& listed : snapshots_after(r.path, 0)) {
+    Result<LoadedSnapshot> loaded = load_own_snapshot(listed.path, r, encryptor, stage);
     // A full disk is no reason to go back further.
     if (loaded || loaded.error().code == Code::unavailable) return loaded;
     log::warn("backup", "skipping a snapshot", {{"error", loaded.error()}});
@@ -68,7 +64,7 @@ Result<LoadedSnapshot> load_newest_snapshot(const RestoreRequest& r,
 }
 
 Result<store::Salvage> read_remains(const std::string& data_dir, const store::Encryptor* encryptor,
-                                    const std::vector<store::Record>& snapshot) {
+                                    const store::SavedState& snapshot) {
   const std::string database = data_dir + "/state.db";
   if (!membership::is_only_member(data_dir))
     return store::salvage_database(database, encryptor, snapshot);
@@ -78,11 +74,63 @@ Result<store::Salvage> read_remains(const std::string& data_dir, const store::En
   return raft::salvage_member(entries, database, encryptor, snapshot);
 }
 
-Result<void> archive_raft_log(const std::string& data_dir, const std::string& kept_in) {
-  if (!cmdutil::path_exists(data_dir + "/raft")) return {};
-  std::error_code ec;
-  std::filesystem::remove_all(kept_in + "/raft", ec);  // the third directory is reused
-  return files::rename_durably(data_dir + "/raft", kept_in + "/raft");
+store::SavedState to_saved_state(ClusterState state) {
+  const std::vector<store::Range> ranges = membership::expendable_keys();
+  for (store::Record& record : state.records) {
+    record.is_volatile = std::ranges::any_of(
+        ranges, [&](const store::Range& range) { return range.contains(record.item->key); });
+  }
+  return {state.revision, std::move(state.records)};
+}
+
+// Adds to `saved` the versions that an older snapshot has of the `lost` keys. The newest one may
+// lack a key if the server was restored from that older one. Returns whether it has added any.
+bool take_lost_keys(store::SavedState older, const std::vector<std::string>& lost,
+                    store::SavedState& saved) {
+  std::erase_if(older.records, [&](const store::Record& record) {
+    return !std::ranges::binary_search(lost, record.item->key);
+  });
+  // Of two records of a key, the later one counts.
+  std::ranges::copy(older.records, std::back_inserter(saved.records));
+  return !older.records.empty();
+}
+
+// Uses `saved`, and then the snapshots of `r` that precede it, one at a time.
+Result<store::Salvage> salvage_with_snapshots(const RestoreRequest& r, store::SavedState saved,
+                                              const store::EncryptorPtr& encryptor,
+                                              const std::string& stage) {
+  SKIFF_TRY(store::Salvage found, read_remains(r.data_dir, encryptor.get(), saved));
+  for (const ListedSnapshot& listed : snapshots_after(r.path, 0)) {
+    if (std::ranges::all_of(found.lost, membership::is_expendable_key)) break;
+    if (listed.revision >= saved.revision) continue;
+    Result<LoadedSnapshot> older = load_own_snapshot(listed.path, r, encryptor, stage);
+    if (!older) log::warn("backup", "skipping a snapshot", {{"error", older.error()}});
+    if (!older || !take_lost_keys(to_saved_state(std::move(older->state)), found.lost, saved))
+      continue;
+    found = {};
+    SKIFF_TRY(found, read_remains(r.data_dir, encryptor.get(), saved));
+  }
+  return found;
+}
+
+// Looks for signs of writes after all that was `found`, and returns a line for the user about each.
+std::vector<std::string> note_later_writes(const RestoreRequest& r, store::Salvage& found) {
+  std::vector<std::string> lines;
+  const store::Revision salvaged = found.revision;
+  for (const ListedSnapshot& snapshot : snapshots_after(r.path, salvaged)) {
+    if (!may_be_own(snapshot, r.data_dir)) continue;
+    lines.push_back(snapshot.path +
+                    " is newer, but was of no use; is it damaged, or does it need a passphrase?");
+    found.revision = std::max(found.revision, snapshot.revision);
+  }
+  for (const auto& [uid, pod] : kubelet::read_seen_pods(r.data_dir + "/kubelet")) {
+    if (pod.revision <= salvaged) continue;
+    lines.push_back(describe_key("/core/pods/" + pod.name) +
+                    ": this node has seen a later version than any that is left");
+    found.revision = std::max(found.revision, pod.revision);
+  }
+  found.incomplete |= !lines.empty();
+  return lines;
 }
 
 // `report` gets the directory of the damaged files, before the new database can be served.
@@ -97,16 +145,13 @@ Task<Result<void>> replace_database(Env env, std::string data_dir, std::string s
   report(kept_in);
   if (!membership::is_only_member(data_dir)) co_return install_database(sqlite.path, data_dir);
   // No start may find the new database with the old log, or take a missing one for a new cluster.
-  SKIFF_CO_CHECK(archive_raft_log(data_dir, kept_in));
+  SKIFF_CO_CHECK(membership::archive_raft_log(data_dir, kept_in));
   SKIFF_CO_CHECK(install_database(sqlite.path, data_dir));
   co_return daemon::forget_datastore(data_dir);
 }
 
 void omit_expendable(std::vector<std::string>& keys) {
-  std::erase_if(keys, [ranges = membership::expendable_keys()](const std::string& key) {
-    return key.starts_with("/skiff/counters/") ||
-           std::ranges::any_of(ranges, [&](const store::Range& r) { return r.contains(key); });
-  });
+  std::erase_if(keys, membership::is_expendable_key);
 }
 
 // Names the first few.
@@ -118,11 +163,27 @@ std::string describe_keys(std::vector<std::string> keys) {
   return fmt::format("{:.300}{}", join(keys, ", "), count > kMaxNamed ? ", ..." : "");
 }
 
-// Compares with what the damaged database still has.
-std::string describe_lost_writes(const store::Salvage& found, store::Revision snapshot) {
+// What the damaged files still have, without the values.
+struct RemainingKeys {
+  store::Revision revision = 0;
+  std::vector<std::string> lost;
+  std::vector<std::pair<std::string, store::Revision>> versions;
+};
+
+RemainingKeys read_remaining_keys(const std::string& data_dir) {
+  const store::KeepEncrypted keys_only;
+  Result<store::Salvage> found = read_remains(data_dir, &keys_only, {});
+  if (!found) return {};
+  RemainingKeys out{found->revision, std::move(found->lost), {}};
+  for (const store::Record& record : found->state)
+    out.versions.emplace_back(record.item->key, record.item->modified);
+  return out;
+}
+
+std::string describe_lost_writes(const RemainingKeys& found, store::Revision snapshot) {
   std::vector<std::string> keys = found.lost;
-  for (const store::Record& record : found.state) {
-    if (record.item->modified > snapshot) keys.push_back(record.item->key);
+  for (const auto& [key, revision] : found.versions) {
+    if (revision > snapshot) keys.push_back(key);
   }
   omit_expendable(keys);
   if (keys.empty()) return "";
@@ -167,20 +228,24 @@ Task<Result<void>> salvage_data_directory(Env env, RestoreRequest r) {
   if (!named) r.path = SnapshotSettings().directory_for(r.data_dir);
   Result<LoadedSnapshot> snapshot = load_newest_snapshot(r, encryption->encryptor(), stage.path());
   if (!snapshot && (named || snapshot.error().code != Code::not_found)) co_return snapshot.error();
-  std::vector<store::Record> earlier;
-  if (snapshot) earlier = std::move(snapshot->state.records);
-  const store::EncryptorPtr reader = encryption->encryptor();
-  SKIFF_CO_TRY(store::Salvage found, read_remains(r.data_dir, reader.get(), earlier));
+  store::SavedState saved;
+  if (snapshot) saved = to_saved_state(std::move(snapshot->state));
+  SKIFF_CO_TRY(store::Salvage found,
+               salvage_with_snapshots(r, std::move(saved), encryption->encryptor(), stage.path()));
   if (found.state.empty()) co_return invalid("nothing is readable in " + r.data_dir + "/state.db");
-  if (snapshot) found.revision = std::max(found.revision, snapshot->info.revision);
+  const bool ends_at_snapshot = snapshot && found.revision == snapshot->info.revision;
+  std::vector<std::string> lines = note_later_writes(r, found);
+  if (ends_at_snapshot && found.incomplete) {
+    lines.push_back(fmt::format("nothing is newer than the snapshot: all changes since {} are lost",
+                                format_time(snapshot->info.time)));
+  }
   ClusterState state{store::revision_after_fork(found.revision, env.clock->wall()),
                      std::move(found.state)};
   const bool lossless = found.is_lossless();
-  std::vector<std::string> lines = describe_losses(found);
-  if (!lossless) {
-    std::ranges::move(protect_dependents(state), std::back_inserter(lines));
-    announce_restore(state);
-  }
+  std::ranges::move(describe_losses(found), std::back_inserter(lines));
+  if (!lossless) std::ranges::move(protect_dependents(state), std::back_inserter(lines));
+  // Also if nothing seems lost: the fork hides from the agents that the files were an older copy.
+  announce_restore(state);
   // A second salvage could not repeat the list, so nothing changes until it is delivered.
   for (const std::string& line : lines) print_out("{}\n", line);
   SKIFF_CO_CHECK(annotate(flush_output(), "the database is unchanged"));
@@ -198,9 +263,11 @@ Task<Result<void>> salvage_data_directory(Env env, RestoreRequest r) {
   co_return Result<void>();
 }
 
-Task<Result<bool>> repair_only_member(Env env, std::string data_dir, store::EncryptorPtr encryptor,
-                                      std::string damage) {
+Task<Result<bool>> repair_only_member(Env env, RestoreRequest request,
+                                      store::EncryptorPtr encryptor, std::string damage) {
+  const std::string& data_dir = request.data_dir;
   SKIFF_CO_TRY(store::Salvage found, read_remains(data_dir, encryptor.get(), {}));
+  if (!note_later_writes(request, found).empty()) co_return false;
   std::vector<std::string> dropped = found.lost;
   std::ranges::copy(found.outdated, std::back_inserter(dropped));
   std::ranges::sort(dropped);
@@ -227,6 +294,7 @@ Task<Result<bool>> repair_only_member(Env env, std::string data_dir, store::Encr
   SKIFF_CO_CHECK(stage.make());
   ClusterState state{store::revision_after_fork(found.revision, env.clock->wall()),
                      std::move(found.state)};
+  announce_restore(state);
   SKIFF_CO_CHECK(
       co_await replace_database(env, data_dir, stage.path(), std::move(state), encryptor, report));
   co_return true;
@@ -236,14 +304,10 @@ Task<Result<void>> restore_newest_snapshot(Env env, RestoreRequest r, store::Enc
                                            std::string damage) {
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
+  const RemainingKeys found = read_remaining_keys(r.data_dir);  // first: two states may not fit
   SKIFF_CO_TRY(LoadedSnapshot snapshot, load_newest_snapshot(r, encryptor, stage.path()));
-  store::Revision known = snapshot.info.revision;
-  std::string lost;
-  const store::KeepEncrypted keys_only;
-  if (const auto found = read_remains(r.data_dir, &keys_only, {})) {
-    lost = describe_lost_writes(*found, known);
-    known = std::max(known, found->revision);
-  }
+  const std::string lost = describe_lost_writes(found, snapshot.info.revision);
+  const store::Revision known = std::max(snapshot.info.revision, found.revision);
   snapshot.state.revision = store::revision_after_fork(known, env.clock->wall());
   announce_restore(snapshot.state);
   const auto report = [&](const std::string& kept_in) {

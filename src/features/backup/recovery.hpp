@@ -12,9 +12,10 @@ namespace skiff::backup {
 Task<Result<void>> salvage_data_directory(Env env, RestoreRequest request);
 
 // Salvages the only Raft member, and reports that as a repair of `damage`, if that loses nothing
-// but Events, Leases and history. Returns whether it did. The caller has locked the data directory.
-Task<Result<bool>> repair_only_member(Env env, std::string data_dir, store::EncryptorPtr encryptor,
-                                      std::string damage);
+// but Events, Leases and history, and no snapshot in `request.path` is newer. Returns whether it
+// did. The caller has locked the data directory.
+Task<Result<bool>> repair_only_member(Env env, RestoreRequest request,
+                                      store::EncryptorPtr encryptor, std::string damage);
 
 // Goes back to the newest intact snapshot in `request.path`, and reports that as a repair of
 // `damage`. The caller has locked the data directory.

@@ -5,7 +5,6 @@
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
-#include "skiff/program/daemon/scrubber.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/shared_token.hpp"
 #include "skiff/program/joining/token.hpp"
@@ -204,18 +203,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
     return opened.error();
   }
   if (!o.inner) o.inner = store::make_memory_log();
-  o.recreate_inner = [this, sqlite, repair]() -> Result<std::unique_ptr<store::Log>> {
-    SKIFF_TRY(kept_in_, daemon::archive_damaged_database(node_.data_dir));
-    log::warn("membership", "moved the damaged database away", {{"directory", kept_in_}});
-    return store::open_repairable_log(env_, sqlite, repair);
-  };
-  o.on_inner_replaced = [this](const std::string& damage) {
-    daemon::report_repair(node_.data_dir, "state.db",
-                          fmt::format("{}; skiff copied it from another server, without its change "
-                                      "history, and kept the damaged file in {}",
-                                      damage, kept_in_));
-  };
-  o.on_entries_repaired = std::bind_front(daemon::report_repair, node_.data_dir, "raft");
+  set_repair_options(o, sqlite, repair);
   return make_log(std::move(o));
 }
 
@@ -311,6 +299,8 @@ Task<void> RaftMembership::stop() {
   log_ = nullptr;  // destroyed with the store
   if (network_) co_await network_->stop();
   entries_.reset();
+  if (const Result<void> archived = archive_lost_branch(); !archived)
+    log::error("membership", "failed to move the state away", {{"error", archived.error()}});
 }
 
 std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {

@@ -81,6 +81,10 @@ class RaftMembership final : public ClusterMembership {
 
  private:
   Result<std::unique_ptr<store::Log>> make_log(raft::RaftOptions options);
+  void set_repair_options(raft::RaftOptions& o, const store::SqliteOptions& sqlite,
+                          const store::RepairOptions& repair);
+  void record_lost_branch(raft::Overruled what);
+  Result<void> archive_lost_branch();
   Task<void> wait_until_verified();
   std::vector<std::string> members_in_contact(Duration leading_for) const;
   Result<void> check_new_directory() const;
@@ -104,7 +108,8 @@ class RaftMembership final : public ClusterMembership {
   bool first_start_ = false;
   int admissions_ = 0;  // admit() calls in progress
   std::string permanent_id_;
-  std::string kept_in_;  // the directory of the database that was replaced last
+  std::string kept_in_;     // the directory of the database that is being replaced
+  bool overruled_ = false;  // see raft::Overruled::log
   std::vector<std::string> replaced_members_;  // see find_replaced_members()
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<http::Client> peers_;  // for readiness probes

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/membership/only_member.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/format.hpp"
@@ -99,6 +100,10 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
   if (!opened && recovers_alone()) opened = co_await recover(opened.error());
   if (lacks_only_database_) co_await disconnect();
   SKIFF_CO_CHECK(with_advice(opened));
+  if (options_.cluster_reset && !membership::PendingRestore::exists(node_.data_dir))
+    SKIFF_CO_CHECK(membership::PendingRestore().write(node_.data_dir));
+  // What a new member has in its directory may be from another cluster.
+  compares_copies_ = has_database() && !daemon::NodeRecord::read(node_.data_dir).datastore.empty();
   if (!https) SKIFF_CO_CHECK(listen());
   co_return Result<void>();
 }

@@ -5,6 +5,7 @@
 #include "skiff/lib/http/threaded_server.hpp"
 #include "skiff/program/daemon/exit_stack.hpp"
 #include "skiff/program/membership/encryption.hpp"
+#include "skiff/program/membership/lost_state.hpp"
 #include "skiff/program/membership/membership.hpp"
 #include "skiff/program/server/access_options.hpp"
 #include "skiff/program/server/mux.hpp"
@@ -29,6 +30,13 @@ class Datastore {
   Task<void> disconnect();
   // Runs until it is cancelled, which must happen before the store is closed.
   Task<void> page_out_periodically();
+  // Announces a restore if the state has gone back in time. Call it before the API is served.
+  // Without a quorum or with a full disk, it leaves that to watch_for_lost_state().
+  Task<void> check_for_lost_state();
+  // Runs until it is cancelled, like page_out_periodically().
+  Task<void> watch_for_lost_state();
+  // Ends when the process must restart; see raft::Overruled::log.
+  Task<void> wait_until_overruled();
   // After open() has failed: whether the identity is loaded, the cause is a database that no other
   // server has, and exiting would not help.
   bool lacks_only_database() const { return lacks_only_database_; }
@@ -49,6 +57,8 @@ class Datastore {
   Task<Result<void>> open_store();
   bool recovers_alone() const;
   Task<Result<void>> recover(Error failure);
+  Task<Result<void>> announce_lost_state();
+  Task<Result<std::vector<membership::LostState>>> find_later_states();
   Result<void> listen();
   Task<void> close_store();
 
@@ -58,6 +68,7 @@ class Datastore {
   const membership::CertificateOptions& certificates_;
   const AccessOptions& access_;
   bool lacks_only_database_ = false;
+  bool compares_copies_ = false;  // find_later_states() is due
 };
 
 }  // namespace skiff::server

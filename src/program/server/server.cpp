@@ -145,7 +145,7 @@ class Server {
       co_await run_static_pods(started.error());
       *exit_code = exit_code_;
     } else if (!started) {
-      *exit_code = interrupted ? 0 : 1;
+      *exit_code = interrupted ? exit_code_ : 1;
     } else if (options_.membership.cluster_reset) {
       print_out(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
@@ -206,15 +206,27 @@ class Server {
     add_datastore_files(*scrubber_, datastore_);
     exits_.defer_task("the scrubber", [this] { return scrubber_->finish(); });
     datastore_.mux.explain_unavailability([this] { return datastore_.membership->check(); });
+    const auto adopted = co_await race_for(adopt_state(), restart_if_overruled());
+    SKIFF_CO_CHECK(adopted.value_or(Error{Code::canceled, "restarting"}));
+    supervision_.begin_run();
+    // As a task of a component, so that an Activity has an effect.
+    co_return co_await run_on(env_.executor, [&] { return serve(&access, &scope); });
+  }
+
+  Task<Result<void>> adopt_state() {
     SKIFF_CO_CHECK(co_await datastore_.membership->wait_for_state(datastore_.store.get()));
     SKIFF_CO_CHECK(co_await membership::adopt_cluster_version(&clock_, datastore_.store.get(),
                                                               datastore_.membership.get()));
     SKIFF_CO_CHECK(co_await membership::select_release(env_, datastore_.store.get(),
                                                        node_.node_name, options_.release));
     SKIFF_CO_CHECK(co_await datastore_.encryption->initialize(datastore_.store.get()));
-    supervision_.begin_run();
-    // As a task of a component, so that an Activity has an effect.
-    co_return co_await run_on(env_.executor, [&] { return serve(&access, &scope); });
+    co_await datastore_.check_for_lost_state();
+    co_return Result<void>();
+  }
+
+  Task<void> restart_if_overruled() {
+    co_await datastore_.wait_until_overruled();
+    if (!stop_requested_) request_restart();
   }
 
   Task<Result<void>> serve(apiserver::Access* access, const Feature::ServerScope* scope) {
@@ -398,6 +410,8 @@ class Server {
   void start_maintenance(const ServedApi& api) {
     supervise(env_, "membership", api.tasks, [this](TaskGroup& group) {
       datastore_.membership->start(group, [this] { request_stop(); });
+      group.spawn("lost state", datastore_.watch_for_lost_state());
+      group.spawn("lost branch", restart_if_overruled());
     });
     supervise(env_, "cluster-version", api.tasks,
               [this](TaskGroup& group) { group.spawn("cluster version", watch_version()); });

@@ -13,6 +13,7 @@ namespace {
 struct LoggedWrites {
   std::map<std::string, store::Record> newest;  // by key
   std::optional<store::Revision> after;  // the revision at which they begin, if that is known
+  store::Revision last = 0;
   bool complete = true;
 };
 
@@ -30,6 +31,7 @@ Result<LoggedWrites> decode_writes(const Entries::Loaded& loaded,
                                    const store::Encryptor* encryptor) {
   LoggedWrites out;
   if (loaded.snapshot.revision != 0) out.after = loaded.snapshot.revision;
+  out.last = loaded.snapshot.revision;
   out.complete = !loaded.state.doubt || loaded.state.doubt->stored <= last_position(loaded);
   for (const Entry& entry : loaded.entries) {
     if (entry.kind != Entry::Kind::records) continue;
@@ -43,6 +45,7 @@ Result<LoggedWrites> decode_writes(const Entries::Loaded& loaded,
     }
     for (const store::Record& record : *records) {
       if (!out.after || record.item->modified <= *out.after) out.after = record.item->modified - 1;
+      out.last = std::max(out.last, record.item->modified);
       out.newest.insert_or_assign(record.item->key, record);
     }
   }
@@ -81,7 +84,7 @@ void apply_writes(const LoggedWrites& writes, store::Salvage& found) {
 
 Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::string& database,
                                       const store::Encryptor* encryptor,
-                                      const std::vector<store::Record>& snapshot) {
+                                      const store::SavedState& snapshot) {
   SKIFF_TRY(const Entries::Loaded loaded, read_remaining_entries(entries));
   const bool lacks_end = loaded.state.doubt && !loaded.state.doubt->servers.empty();
   const auto servers =
@@ -91,7 +94,8 @@ Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::
   preload_data_keys(loaded.entries, encryptor);
   // The entries tell how far the database must reach, but it may have the only copy of their keys.
   SKIFF_CHECK(store::salvage_database(database, encryptor, snapshot));
-  SKIFF_TRY(const LoggedWrites writes, decode_writes(loaded, encryptor));
+  SKIFF_TRY(LoggedWrites writes, decode_writes(loaded, encryptor));
+  if (writes.after && writes.last < snapshot.revision) writes.complete = false;  // an older copy
   const auto needed = writes.complete ? writes.after : std::nullopt;
   SKIFF_TRY(store::Salvage found, store::salvage_database(database, encryptor, snapshot, needed));
   apply_writes(writes, found);

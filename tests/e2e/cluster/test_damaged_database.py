@@ -301,8 +301,8 @@ def test_the_only_member_does_not_take_an_older_database_for_intact(server):
     (server.data / "state.db").write_bytes(older)
     (server.data / "state.db-mark").unlink(missing_ok=True)
     assert "older than the Raft log" in server.refused()
-    assert "may be missing" in server.skiff("snapshot", "salvage").stdout
-    server.start().api.delete("configmap", "later")  # the snapshot has filled in
+    assert "no object is lost" in server.skiff("snapshot", "salvage").stdout  # the snapshot reaches the log
+    server.start().api.delete("configmap", "later")
     server.stop()
     server.skiff("snapshot", "restore", snapshot)
     assert server.start().api.get("configmap", "later")
@@ -319,19 +319,19 @@ def test_a_cluster_that_has_shrunk_to_one_member_is_salvaged_and_grows_again():
     def has_schedule(server):
         return bool(server.api.expect(200, "GET", "/skiff/v1/snapshots")["everySeconds"])
 
-    assert not has_schedule(a) and not has_schedule(b)
+    assert has_schedule(a) and has_schedule(b)
     a.stop()
     assert "high-availability cluster" in a.skiff("snapshot", "salvage", ok=False).stderr
     a.start()
     cluster.wait_for_voters(2)
     b.skiff("server", "remove", "a")
-    wait_for("the default snapshots", lambda: has_schedule(b))
+    wait_for("the only member", lambda: "onlyMember" in (b.data / "server.json").read_text())
     b.stop()
     shutil.rmtree(b.data / "raft")
     assert re.search("raft is missing, and no other server has .* skiff snapshot salvage", b.refused())
     assert "may be missing" in b.skiff("snapshot", "salvage").stdout
     c.start(*join_at(b.start(), new_token(b)))
-    assert c.api.get("configmap", "kept") and not has_schedule(b)
+    assert c.api.get("configmap", "kept")
 
 
 @pytest.mark.full

@@ -7,12 +7,12 @@
 namespace skiff::raft {
 
 // Like store::salvage_database() for the inner log at `database`, with the writes of the intact
-// entries on top. The result is incomplete if entries are lost. Fails with conflict if the entries
-// name several members.
+// entries on top. The result is incomplete if entries are lost or end before `snapshot`. Fails with
+// conflict if the entries name several members.
 //
 // Blocks, and writes nothing. No process may write to the files.
 Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::string& database,
                                       const store::Encryptor* encryptor,
-                                      const std::vector<store::Record>& snapshot);
+                                      const store::SavedState& snapshot);
 
 }  // namespace skiff::raft

@@ -22,8 +22,14 @@ struct Salvage {
   bool is_lossless() const { return outdated.empty() && lost.empty() && !incomplete; }
 };
 
-// Every value in the result has passed its checksum. `snapshot` is an earlier state of the same
-// store, decrypted, or empty; it fills in for lost records. Either file may be missing. Fails only
+// Another state of the same store, or none.
+struct SavedState {
+  Revision revision = 0;
+  std::vector<Record> records;  // decrypted, and with `is_volatile`
+};
+
+// Every value in the result has passed its checksum. `snapshot` fills in for lost records. If it is
+// newer than the database, it also decides which keys exist. Either file may be missing. Fails only
 // if a file cannot be opened, or `encryptor` lacks the root key.
 //
 // A caller that has all writes after some revision, and applies them to the result, passes that as
@@ -31,7 +37,6 @@ struct Salvage {
 //
 // Blocks, and writes nothing. No process may have the database open.
 Result<Salvage> salvage_database(const std::string& path, const Encryptor* encryptor,
-                                 const std::vector<Record>& snapshot,
-                                 std::optional<Revision> needed = {});
+                                 const SavedState& snapshot, std::optional<Revision> needed = {});
 
 }  // namespace skiff::store

@@ -77,7 +77,7 @@ class DatabaseScanner {
     const bool complete =
         matches && newest_rows_found && durable <= newest_ && newest_damaged_ <= digest_->until;
     return {complete, std::max(durable, newest_),
-            matches ? std::optional(digest_->until) : std::nullopt};
+            matches ? std::optional(digest_->until) : std::nullopt, newest_};
   }
 
  private:

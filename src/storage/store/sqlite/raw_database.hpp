@@ -20,6 +20,7 @@ struct RawScan {
   bool complete = false;
   Revision durable = 0;              // the newest revision of which there is a trace
   std::optional<Revision> verified;  // the rows up to this one match the digest
+  Revision newest = 0;               // of the intact rows and the digest
 };
 
 // Either file may be missing.

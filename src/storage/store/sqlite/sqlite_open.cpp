@@ -135,8 +135,8 @@ Result<void> SqliteFile::connect() {
     return make_error(Code::invalid, kDamagedDatabase,
                       path() + " was copied without " + wal +
                           ", which contains the newest writes; copy both, or restore a "
-                          "snapshot (to continue without those writes: echo > " +
-                          wal + ")");
+                          "snapshot (to continue without those writes: echo | tee " +
+                          wal + " " + path() + "-restored)");
   }
   return {};
 }
@@ -269,11 +269,12 @@ Result<void> SqliteFile::check_durable_revision(Revision newest) {
   if (!syncs_every_commit())
     durable_revision_.remove();  // relaxed durability may lose acknowledged writes
   if (!durable || *durable <= newest) return {};
-  return make_error(Code::internal, kDamagedDatabase,
-                    fmt::format("{} ends at revision {}, but {} was already on disk: {}-wal is "
-                                "corrupt, missing or mismatched; restore both files, or restore a "
-                                "snapshot (to continue without those writes: rm {})",
-                                path(), newest, *durable, path(), durable_revision_path(path())));
+  return make_error(
+      Code::internal, kDamagedDatabase,
+      fmt::format("{} ends at revision {}, but {} was already on disk: {}-wal is "
+                  "corrupt, missing or mismatched; restore both files, or restore a "
+                  "snapshot (to continue without those writes: mv {} {}-restored)",
+                  path(), newest, *durable, path(), durable_revision_path(path()), path()));
 }
 
 }  // namespace skiff::store

@@ -33,6 +33,9 @@ struct KeyEvidence {
   Revision deleted = 0;              // the newest deletion
   bool in_database = false;
 
+  bool has_row_in_snapshot() const {
+    return snapshot != nullptr && snapshot->item->modified == row.numbers.revision;
+  }
   Revision best() const {
     return std::max(row.numbers.revision, snapshot ? snapshot->item->modified : 0);
   }
@@ -57,7 +60,8 @@ class Salvager {
   Salvager(const std::string& path, const Encryptor* encryptor)
       : path_(path), encryptor_(encryptor) {}
 
-  Result<Salvage> run(const std::vector<Record>& snapshot, std::optional<Revision> needed) {
+  Result<Salvage> run(const SavedState& snapshot, std::optional<Revision> needed) {
+    for (const Record& record : snapshot.records) keys_[record.item->key].snapshot = &record;
     const RowVisitors visitors{std::bind_front(&Salvager::add_record, this),
                                std::bind_front(&Salvager::add_superseded, this)};
     SKIFF_TRY(const RawScan scan, scan_database(path_, visitors));
@@ -67,11 +71,13 @@ class Salvager {
       out_.incomplete = false;
       std::erase_if(damaged_, [&](const DamagedRecord& r) { return r.revision > scan.verified; });
     }
-    for (const Record& record : snapshot) {
-      keys_[record.item->key].snapshot = &record;
-      out_.revision = std::max(out_.revision, record.item->modified);
-    }
+    out_.revision = std::max(out_.revision, snapshot.revision);
     assign_damaged_records();
+    if (snapshot.revision > scan.newest) {
+      const bool went_back = advance_to(snapshot.revision, scan.newest);
+      out_.incomplete =
+          needed ? out_.incomplete && snapshot.revision < *needed : out_.incomplete || went_back;
+    }
     for (auto& [key, evidence] : keys_) SKIFF_CHECK(decide(key, evidence));  // data keys first
     return std::move(out_);
   }
@@ -83,6 +89,7 @@ class Salvager {
       evidence.deleted = std::max(evidence.deleted, raw.revision);
     } else if (raw.revision > evidence.row.numbers.revision) {
       evidence.row = KeptRow(raw);
+      if (evidence.has_row_in_snapshot()) std::string().swap(evidence.row.value);  // saves memory
     }
   }
 
@@ -138,6 +145,24 @@ class Salvager {
     }
   }
 
+  // Takes a snapshot that is newer than the intact rows for the state at its revision. Returns
+  // whether it has durable writes that they lack, so that later ones may be lost too.
+  bool advance_to(Revision snapshot, Revision newest_row) {
+    bool differs = false;
+    for (auto& [key, evidence] : keys_) {
+      if (const Record* saved = evidence.snapshot) {
+        differs |= !saved->is_volatile && saved->item->modified > newest_row;
+        evidence.in_database = true;
+        evidence.written = std::max(evidence.written, saved->item->modified);
+      } else {
+        differs |= evidence.in_database && evidence.deleted < evidence.written &&
+                   (evidence.row.numbers.flags & kVolatile) == 0;
+        evidence.deleted = std::max(evidence.deleted, snapshot);
+      }
+    }
+    return differs;
+  }
+
   bool has_current_row(const KeyEvidence& evidence) const {
     const Revision revision = evidence.row.numbers.revision;
     return revision != 0 && revision == evidence.written && !superseded_.contains(revision);
@@ -146,14 +171,15 @@ class Salvager {
   Result<void> decide(const std::string& key, KeyEvidence& evidence) {
     // Each version of the record has the data keys of the earlier ones.
     if (evidence.snapshot) (void)load_data_keys(encryptor_, *evidence.snapshot->item);
-    // A snapshot can be newer than all that is left, or from before a restore of an earlier one.
+    // A snapshot can be from before a restore of an earlier one.
     if (evidence.snapshot && !out_.incomplete &&
         evidence.snapshot->item->modified > evidence.written)
       evidence.snapshot = nullptr;
     const bool may_exist = evidence.in_database || out_.incomplete;
     if (!may_exist || evidence.deleted >= std::max(evidence.written, evidence.best())) return {};
     std::optional<Record> record;
-    if (evidence.row.numbers.revision == evidence.best() && evidence.best() > evidence.deleted) {
+    if (evidence.row.numbers.revision == evidence.best() && evidence.best() > evidence.deleted &&
+        !evidence.has_row_in_snapshot()) {
       Result<Record> decoded = decode_record(evidence.row.view(key), encryptor_, path_);
       if (!decoded && decoded.error().reason != kDamagedDatabase) return decoded.error();
       if (decoded) record = std::move(*decoded);
@@ -183,8 +209,7 @@ class Salvager {
 }  // namespace
 
 Result<Salvage> salvage_database(const std::string& path, const Encryptor* encryptor,
-                                 const std::vector<Record>& snapshot,
-                                 std::optional<Revision> needed) {
+                                 const SavedState& snapshot, std::optional<Revision> needed) {
   return Salvager(path, encryptor).run(snapshot, needed);
 }
 

@@ -123,7 +123,10 @@ struct Box : Machine {
 
   // Returns the result, after checking that it names each key that differs from `expected`.
   Salvage salvage(const State& expected) const {
-    const Salvage out = salvage_database(options.path, options.encryptor.get(), snapshot).value();
+    SavedState saved{0, snapshot};
+    for (const Record& one : snapshot)
+      saved.revision = std::max(saved.revision, one.item->modified);
+    const Salvage out = salvage_database(options.path, options.encryptor.get(), saved).value();
     State differing = expected;
     for (const Record& record : out.state) {
       const auto& key = record.item->key;
