@@ -67,7 +67,7 @@ class LogListener {
 class StateReader {
  public:
   virtual ~StateReader() = default;
-  // Returns the next `limit` records (0: all) in key order; fewer only at the end. Fails with
+  // Returns at most `limit` records (0: any number) in key order; none only at the end. Fails with
   // expired like state().
   virtual Task<Result<std::vector<Record>>> next(std::size_t limit) = 0;
 };
