@@ -73,6 +73,13 @@ std::string summarize_objects(const std::vector<ManifestObject>& objects) {
   return objects.front().to_string() + (more == 0 ? "" : fmt::format(" and {} more", more));
 }
 
+// The error of a value with the wrong type ends with that value, and an Addon's status and Events
+// have more readers than a Secret.
+std::string describe_failure(const ManifestObject& object, std::string_view error) {
+  if (object.kind == "Secret") error = error.substr(0, error.find(", got &"));
+  return fmt::format("{}: {}", object.to_string(), error);
+}
+
 // Whether deleting an object of this kind can delete data. What the controller of a custom resource
 // deletes is unknown: for a HelmChart, it is a release with its claims.
 bool may_hold_data(const api::Resource& resource) {
@@ -341,7 +348,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
     if (!only.empty() && !only.contains(object.identity())) continue;
     const Result<void> applied = co_await apply_object(std::move(document), &warnings);
     if (applied) continue;
-    if (failed++ == 0) out.message = object.to_string() + ": " + applied.error().message;
+    if (failed++ == 0) out.message = describe_failure(object, applied.error().message);
   }
   if (failed != 0) {
     out.reason = "ApplyManifestFailed";

@@ -192,3 +192,10 @@ def test_every_built_in_field_is_described(api):
         for name, schema in get(entry["serverRelativeURL"]).get("components", {}).get("schemas", {}).items():
             assert schema.get("description") or "x-kubernetes-group-version-kind" not in schema, name
             assert not list(undescribed_fields(schema, name))
+
+
+def test_a_failure_does_not_quote_the_values_of_a_secret(server, api, files):
+    (files / "pin.yaml").write_text("apiVersion: v1\nkind: Secret\nmetadata: {name: pin}\nstringData: {a: 918273645}")
+    wait_for_report(api, "pin", ".stringData.a: expected string")
+    assert "918273645" not in json.dumps(api.get("addon", "pin", "kube-system")) + server.log()
+    (files / "pin.yaml").unlink()
