@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "skiff/api/client/kubeconfig_users.hpp"
+#include "skiff/api/config_file.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/views/clientcmd.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -11,6 +12,39 @@
 
 namespace skiff::client {
 namespace {
+
+// client-go refuses a wrong type. It ignores unknown and repeated keys, and further documents.
+constexpr std::string_view kKubeconfigShape = R"(
+$lenient: true
+apiVersion: string
+kind: string
+current-context: string
+extensions: &extensions [{name: string, extension: any}]
+preferences: {colors: bool, extensions: *extensions}
+clusters:
+- name: string
+  cluster: {server: string, tls-server-name: string, insecure-skip-tls-verify: bool,
+            certificate-authority: string, certificate-authority-data: string, proxy-url: string,
+            disable-compression: bool, extensions: *extensions}
+contexts:
+- name: string
+  context: {cluster: string, user: string, namespace: string, extensions: *extensions}
+users:
+- name: string
+  user: {client-certificate: string, client-certificate-data: string, client-key: string,
+         client-key-data: string, token: string, tokenFile: string, username: string,
+         password: string, as: string, as-uid: string, as-groups: [string],
+         as-user-extra: {$each: [string]}, auth-provider: any, exec: any, extensions: *extensions}
+)";
+
+api::ConfigFormat kubeconfig_format() { return api::ConfigFormat::parse(kKubeconfigShape); }
+
+// Logs no warnings, because kubectl prints none.
+Result<Value> decode_kubeconfig_file(const std::string& path) {
+  SKIFF_TRY(const std::string bytes, files::read(path));
+  SKIFF_TRY(auto decoded, annotate(api::decode_config(bytes, kubeconfig_format()), path));
+  return std::move(decoded.document);
+}
 
 // Returns the cluster, user or context entry called `name`, or an unset view.
 template <class Named>
@@ -99,7 +133,7 @@ Result<Kubeconfig> Kubeconfig::load(const KubeconfigFiles& files) {
   Kubeconfig out;
   out.paths_ = join(files.paths, ":");
   for (const std::string& path : files.paths) {
-    const Result<Value> config = read_kubeconfig_file(path);
+    const Result<Value> config = decode_kubeconfig_file(path);
     if (config) {
       out.merge(path, *config);
     } else if (files.must_exist || config.error().code != Code::not_found) {
@@ -177,7 +211,7 @@ Result<ClusterAccess> Kubeconfig::access(const std::string& context_name) const 
 Result<KubeconfigUsers> KubeconfigUsers::load(const std::string& path) {
   KubeconfigUsers out;
   out.path_ = path;
-  SKIFF_TRY(out.config_, read_kubeconfig_file(path));
+  SKIFF_TRY(out.config_, api::read_config_file(path, kubeconfig_format()));
   for (const auto entry : api::clientcmdv1::Config(out.config_).users()) {
     SKIFF_CHECK(annotate(out.credentials(entry.name()), path + ": user \"" + entry.name() + '"'));
   }
@@ -211,6 +245,7 @@ Result<Credentials> KubeconfigUsers::credentials(const std::string& name) const 
 
 Task<Result<ClusterAccess>> load_kubeconfig(Env env, std::string path, std::string context) {
   co_return co_await env.blocking->run([path, context]() -> Result<ClusterAccess> {
+    SKIFF_CHECK(api::read_config_file(path, kubeconfig_format()));  // logs the ignored keys
     SKIFF_TRY(const Kubeconfig config, Kubeconfig::load(KubeconfigFiles::named(path)));
     return config.access(context);
   });
