@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 #include "skiff/api/config_file.hpp"
+#include "skiff/api/text_file.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 // libyaml exports its reader, but does not declare it in yaml.h. It decodes at least `length`
@@ -33,6 +35,11 @@ Result<std::string> decode_text(std::string_view bytes) {
   }
   text.pop_back();
   return text;
+}
+
+Result<std::string> read_text_file(const std::string& path) {
+  SKIFF_TRY(const std::string bytes, files::read(path));
+  return annotate(decode_text(bytes), path);
 }
 
 }  // namespace skiff::api

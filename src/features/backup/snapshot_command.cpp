@@ -14,6 +14,7 @@
 #include "restore.hpp"
 #include "s3/sign.hpp"
 #include "s3_upload.hpp"
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -165,7 +166,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
     if (arguments.local && path.starts_with(cmdutil::kHostRoot + std::string("/"))) {
       path.erase(0, std::strlen(cmdutil::kHostRoot));
     }
-    SKIFF_CO_TRY(out.encryption, files::read(path));
+    SKIFF_CO_TRY(out.encryption, api::read_text_file(path));
     SKIFF_CO_CHECK(annotate(pki::EncryptionKeys::parse(out.encryption), path));
   }
   const auto ca_info =

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "skiff/api/record.hpp"
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -56,7 +57,7 @@ Task<Result<std::vector<runtime::Image>>> load_image_file(Env env, runtime::Imag
     if (images->store() != nullptr) co_return co_await images->store()->import_archive(path);
     co_return invalid(path + " cannot be imported through the CRI; use the runtime's own tool");
   }
-  auto read = [path] { return files::read(path); };
+  auto read = [path] { return api::read_text_file(path); };
   SKIFF_CO_TRY(const std::string text, co_await env.blocking->run(std::move(read)));
   std::vector<runtime::Image> pulled;
   std::optional<Error> failure;

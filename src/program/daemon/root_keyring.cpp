@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include <filesystem>
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -67,7 +68,8 @@ void RootKeyring::set_root_keys(pki::EncryptionKeys keys) const {
 Result<pki::EncryptionKeys> RootKeyring::read_root_keys() const {
   const Result<std::string> text = source_ == Source::command
                                        ? run_key_command(location_, kCommandTimeout)
-                                       : files::read(location_);
+                                   : source_ == Source::file ? api::read_text_file(location_)
+                                                             : files::read(location_);
   if (!text && text.error().code == Code::not_found && source_ == Source::generated) {
     return pki::EncryptionKeys();
   }

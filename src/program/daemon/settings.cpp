@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/files.hpp"
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/daemon/k3s_flags.hpp"
@@ -73,7 +73,7 @@ Result<std::string> parse_server_url(std::string_view text) {
 Result<void> read_token_file(const char* flag, const std::string& path, bool joined,
                              std::string& token) {
   if (path.empty()) return {};
-  const Result<std::string> text = files::read(path);
+  const Result<std::string> text = api::read_text_file(path);
   if (!text && joined && text.error().code == Code::not_found) return {};
   if (!text) return annotate(text.error(), flag);
   token = trim(*text, " \t\r\n");

@@ -5,7 +5,7 @@
 #include <iterator>
 
 #include "key_record.hpp"
-#include "skiff/lib/base/files.hpp"
+#include "skiff/api/text_file.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
 
 namespace skiff::membership {
@@ -29,7 +29,7 @@ Result<void> compare_pki_files(const ClusterPki& used, const std::string& direct
 Result<void> check_root_key_file(const std::string& path, const KeyRecord& record) {
   std::error_code ec;
   if (std::filesystem::is_other(path, ec)) return {};
-  SKIFF_TRY(const std::string text, files::read(path));
+  SKIFF_TRY(const std::string text, api::read_text_file(path));
   SKIFF_TRY(const auto roots, annotate(pki::EncryptionKeys::parse(text), path));
   SKIFF_CHECK(record.unwrap(roots, path));
   return {};

@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/architecture.hpp"
-#include "skiff/lib/base/files.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
 #include "skiff/program/daemon/settings.hpp"
 #include "skiff/storage/raft/raft.hpp"
@@ -33,7 +33,7 @@ Result<std::string> parse_server_to_join(std::string_view text) {
 // The text of a file named by a flag; "" where there is none.
 Result<std::string> read_flag_file(const std::string& path, const char* flag) {
   if (path.empty()) return std::string();
-  auto text = files::read(path);
+  auto text = api::read_text_file(path);
   if (!text) return annotate(text.error(), std::string(flag));
   if (text->find_first_not_of(" \t\r\n") != std::string::npos) return text;
   return Error{Code::bad_request, std::string(flag) + " " + path + " is empty"};

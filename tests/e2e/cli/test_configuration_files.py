@@ -1,4 +1,5 @@
 """Every configuration file is decoded strictly, and files are read as Windows saves them."""
+import base64
 import json
 
 import pytest
@@ -6,11 +7,16 @@ import pytest
 from common import SKIFF, run
 from nodes import Server
 
+AGENT_TOKEN = "an-agent-token-of-more-than-32-characters"
 CONFIG_GROUP = "apiVersion: apiserver.config.k8s.io/v1\n"
 ADMISSION = CONFIG_GROUP + "kind: AdmissionConfiguration\nplugins:\n- name: PodSecurity\n"
 AUTHENTICATION = CONFIG_GROUP + "kind: AuthenticationConfiguration\n"
 POD_SECURITY = "apiVersion: pod-security.admission.config.k8s.io/v1\nkind: PodSecurityConfiguration\n"
 SCHEDULER = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
+KUBECONFIG = """current-context: c
+contexts: [{name: c, context: {cluster: c, user: u}}]
+clusters: [{name: c, cluster: {server: "https://127.0.0.1:9"}}]
+"""
 
 MISTAKES = [
     ("config", "node-name: a\nnode-name: b", 'line 2: key "node-name" already set'),
@@ -47,6 +53,11 @@ MISTAKES = [
     ("registries", "mirrors:\n- a.test", "line 1: mirrors: expected a mapping"),
     ("registries", "configs:\n  a.test:\n    tls: {insecure_skip_verify: 1}", "line 3: configs.a.test.tls"),
     ("sim-pods", "pods:\n- namespace: [a]", "line 2: pods[0].namespace: expected a string"),
+    (
+        "authentication-token-webhook-config-file",
+        KUBECONFIG + "users: [{name: u, user: {token: 12345}}]",
+        "line 4: users[0].user.token: expected a string",
+    ),
 ]
 
 
@@ -94,6 +105,9 @@ def server():
         "plugin.yaml": POD_SECURITY + "defaults: {enforce: baseline}",
         "audit.yaml": "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- {level: None, verb: [get]}",
         "tokens.csv": "secret,alice,1\r\n",
+        "keys": base64.b64encode(bytes(range(32))).decode() + "\r\n",
+        "agent-token": AGENT_TOKEN + "\r\n",
+        "webhook.yaml": KUBECONFIG + "users: [{name: u, user: {tokn: a}}]\n---\nclusters: []",
     }
     for name, text in files.items():
         (server.files / name).write_text(text, encoding="utf-16")
@@ -103,6 +117,11 @@ def server():
         f"--admission-control-config-file={server.files}/admission.yaml",
         f"--audit-policy-file={server.files}/audit.yaml",
         f"--token-auth-file={server.files}/tokens.csv",
+        f"--encryption-keys={server.files}/keys",
+        f"--snapshot-passphrase-file={server.write('passphrase', 'a passphrase that is long enough')}",
+        "--snapshot-schedule=6h",
+        f"--agent-token-file={server.files}/agent-token",
+        f"--authentication-token-webhook-config-file={server.files}/webhook.yaml",
     )
 
 
@@ -132,6 +151,26 @@ def test_files_in_utf_16_take_effect(server):
 def test_what_kubernetes_tolerates_is_a_warning(server):
     (line,) = [line for line in server.log().splitlines() if "audit.yaml: line 4: unknown key" in line]
     assert "verbs" in line
+    assert "webhook.yaml: line 4: unknown key" in server.log()
+
+
+def test_a_snapshot_has_the_keys_of_a_file_in_utf_16(server):
+    passphrase = ["--passphrase-file", server.files / "passphrase"]
+    assert "revision" in server.skiff("snapshot", "save", server.files / "state.snapshot.age", *passphrase).stdout
+    server.api.expect(200, "POST", "/skiff/v1/snapshots")
+
+
+def test_a_kubeconfig_is_read_as_by_kubectl(server):
+    def get(text, **options):
+        path = server.write("kubeconfig", text)
+        return run(SKIFF, "kubectl", "--kubeconfig", path, "get", "configmap", "wide", "-o", "name", **options)
+
+    server.api.wait("configmap", "wide")
+    text = server.kubeconfig.read_text()
+    done = get(text + "unknown: 1\n---\ncurrent-context: other\n")
+    assert (done.stdout, done.stderr) == ("configmap/wide\n", "")
+    numeric = text + "contexts: [{name: skiff, context: {cluster: skiff, user: skiff-admin, namespace: 2024}}]\n"
+    assert "contexts[0].context.namespace: expected a string" in get(numeric, ok=False).stderr
 
 
 def test_kubectl_reads_files_as_windows_saves_them(server):

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/message.hpp"
@@ -107,7 +108,7 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
     path = environment("AWS_SHARED_CREDENTIALS_FILE");
   }
   if (path.empty()) path = environment("HOME") + "/.aws/credentials";
-  const auto text = files::read(path);
+  const auto text = api::read_text_file(path);
   if (!text && text.error().code == Code::not_found && file.empty()) {
     return Error{Code::unauthorized,
                  "there are no credentials for S3: " + std::string(kCredentialsHint)};
