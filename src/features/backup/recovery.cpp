@@ -119,8 +119,7 @@ std::vector<std::string> note_later_writes(const RestoreRequest& r, store::Salva
   const store::Revision salvaged = found.revision;
   for (const ListedSnapshot& snapshot : snapshots_after(r.path, salvaged)) {
     if (!may_be_own(snapshot, r.data_dir)) continue;
-    lines.push_back(snapshot.path +
-                    " is newer, but was of no use; is it damaged, or does it need a passphrase?");
+    lines.push_back(snapshot.path + " is newer, but was of no use; it may be damaged");
     found.revision = std::max(found.revision, snapshot.revision);
   }
   for (const auto& [uid, pod] : kubelet::read_seen_pods(r.data_dir + "/kubelet")) {
@@ -131,6 +130,21 @@ std::vector<std::string> note_later_writes(const RestoreRequest& r, store::Salva
   }
   found.incomplete |= !lines.empty();
   return lines;
+}
+
+// Fails if a snapshot that is newer than the `used` one may lack only its passphrase. A later
+// salvage could not make up for that, because this one makes the database the newer of the two.
+Result<void> check_encrypted_snapshots(const RestoreRequest& r, const store::SnapshotInfo* used) {
+  if (used != nullptr && is_encrypted(used->path)) return {};  // the passphrase is right
+  for (const ListedSnapshot& snapshot : snapshots_after(r.path, used ? used->revision : 0)) {
+    if (!is_encrypted(snapshot.path) || !may_be_own(snapshot, r.data_dir)) continue;
+    return bad_request(fmt::format(
+        "{} may have what the database lacks, but could not be opened; set --passphrase-file to "
+        "the file with its passphrase, or move the encrypted snapshots away to do without them; "
+        "the database is unchanged",
+        snapshot.path));
+  }
+  return {};
 }
 
 // `report` gets the directory of the damaged files, before the new database can be served.
@@ -232,9 +246,11 @@ Task<Result<void>> salvage_data_directory(Env env, RestoreRequest r) {
   if (snapshot) saved = to_saved_state(std::move(snapshot->state));
   SKIFF_CO_TRY(store::Salvage found,
                salvage_with_snapshots(r, std::move(saved), encryption->encryptor(), stage.path()));
-  if (found.state.empty()) co_return invalid("nothing is readable in " + r.data_dir + "/state.db");
   const bool ends_at_snapshot = snapshot && found.revision == snapshot->info.revision;
   std::vector<std::string> lines = note_later_writes(r, found);
+  if (found.state.empty() || !found.is_lossless())
+    SKIFF_CO_CHECK(check_encrypted_snapshots(r, snapshot ? &snapshot->info : nullptr));
+  if (found.state.empty()) co_return invalid("nothing is readable in " + r.data_dir + "/state.db");
   if (ends_at_snapshot && found.incomplete) {
     lines.push_back(fmt::format("nothing is newer than the snapshot: all changes since {} are lost",
                                 format_time(snapshot->info.time)));

@@ -250,3 +250,18 @@ def test_a_salvage_looks_into_older_snapshots_and_names_an_unusable_newer_one():
     output = server.skiff("snapshot", "salvage").stdout
     assert f"{newest} is newer" in output and "no object is lost" not in output
     assert server.start().api.get("configmap", "old")["data"] == {"a": "MAP-TEXT"}
+
+
+def test_a_salvage_changes_nothing_without_the_passphrase_of_a_newer_snapshot():
+    server = Server(*API_ONLY).start()
+    server.stop()
+    backup = Backup(server)
+    right, wrong = (server.write(name, f"the {name} passphrase of the snapshots") for name in ("right", "wrong"))
+    server.start("--snapshot-schedule=6h", "--snapshot-passphrase-file", right).api.create(manifest("Secret", "later"))
+    take_snapshot(server)
+    server.stop()
+    backup.put_back()
+    for flags in [], ["--passphrase-file", wrong]:
+        assert "the database is unchanged" in server.skiff("snapshot", "salvage", *flags, ok=False).stderr
+    server.skiff("snapshot", "salvage", "--passphrase-file", right)
+    assert server.start().api.names("secret") == ["later"]
