@@ -30,7 +30,7 @@ PATCH = ["libraries", "upgrade", "unit", "tests", "documents"]
 EVERYTHING = ["."]
 CODE = [".", ":!docs", ":!mkdocs.yml", ":!*.md"]
 HARNESS = ["dev", "third_party/packages.txt", "configs", "pyproject.toml", "tests/conftest.py", "tests/e2e/conftest.py"]
-HARNESS += ["tests/e2e/run", "tests/e2e/lib"]
+HARNESS += ["scripts", "tests/e2e/run", "tests/e2e/lib"]
 READS_A_PAGE = re.compile(r'(?<!")"(docs["/]|[A-Z]+\.md")')  # a string, but not a docstring
 
 

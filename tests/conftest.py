@@ -46,7 +46,7 @@ def suite_of(nodeid):
 
 def pytest_ignore_collect(collection_path, config):
     """Importing the end-to-end tests takes longer than most unit tests."""
-    if re.fullmatch(r"\^?(unit|sim|link|lint|tidy|fuzz|integration)\b[^|]*", config.option.match):
+    if re.fullmatch(r"\^?(unit|sim|link|lint|tidy|scripts|fuzz|integration)\b[^|]*", config.option.match):
         return collection_path.name == "e2e" or None
 
 

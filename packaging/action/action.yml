@@ -1,5 +1,5 @@
 name: Start a skiff cluster
-description: Installs skiff, starts a local cluster, and sets KUBECONFIG for the following steps. Needs sudo.
+description: Installs skiff, starts a local cluster, and sets KUBECONFIG for the following steps. Needs sudo and Python 3.
 inputs:
   url:
     description: The location of a release's files.
@@ -18,4 +18,4 @@ runs:
       URL: ${{ inputs.url }}
       KEY: ${{ inputs.key }}
       FLAGS: ${{ inputs.flags }}
-    run: '"$GITHUB_ACTION_PATH"/../../dev ci-cluster "$URL" "$KEY" "$FLAGS"'
+    run: '"$GITHUB_ACTION_PATH"/start_cluster.py'

@@ -145,9 +145,9 @@ def uncounted_metrics():
 
 
 def commands_outside_dev():
-    """Workflows and the action run only commands of ./dev, so that contributors can run the same."""
+    """Workflows run only commands of ./dev, so that contributors can run the same."""
     known = re.findall(r"^  ([a-z-]+) ", (ROOT / "dev").read_text().split("EOF")[1], re.M)
-    for path in [*ROOT.glob(".github/workflows/*.yml"), ROOT / "packaging/action/action.yml"]:
+    for path in ROOT.glob(".github/workflows/*.yml"):
         text = path.read_text()
         matrix = "".join(re.findall(r"^ +command: \[(.*)\]$", text, re.M)).split(", ")
         for line in re.findall(r"^[ -]+run: (.*)$", text, re.M):

@@ -22,8 +22,8 @@ def problems():
         for unit in re.findall(r"/systemd/system/([^/\s]+)$", query("--listfiles", package), re.M):
             if unit in enabled:
                 yield f"{package} enables {unit}; list it as test-unpacked"
-    for line in (ROOT / "dev").read_text().splitlines():
-        if "apt-get install" in line and "--no-remove" not in line and "--simulate" not in line:
+    for line in ((ROOT / "dev").read_text() + (ROOT / "scripts/packages.py").read_text()).splitlines():
+        if re.search(r"install\W+-y", line) and "--no-remove" not in line:
             yield f"./dev lets apt remove packages: {line.strip()}"
 
 

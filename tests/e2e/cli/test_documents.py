@@ -145,6 +145,7 @@ def test_the_first_minute(uid):
 def test_dev_run_serves_a_page_until_it_is_interrupted(uid):
     user = shell_of(uid)
     shutil.copy(ROOT / "dev", user.home)
+    shutil.copytree(ROOT / "scripts", user.home / "scripts")
     user.shell(
         """skiff up
         set -m  # as on a terminal, the job gets a process group and accepts SIGINT

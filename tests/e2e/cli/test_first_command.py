@@ -18,6 +18,7 @@ pytestmark = pytest.mark.isolated
 def checkout(tmp_path):
     """Has no sources, so a build on the host would fail."""
     (tmp_path / "third_party").mkdir()
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
     for name in "dev", "Dockerfile", "third_party/packages.txt":
         shutil.copy(ROOT / name, tmp_path / name)
     return tmp_path
@@ -26,6 +27,7 @@ def checkout(tmp_path):
 def test_dev_run_names_the_command_that_enables_user_namespaces_before_it_builds():
     user = LocalUser(12360)
     dev = user.copy(ROOT / "dev", "dev")
+    shutil.copytree(ROOT / "scripts", user.home / "scripts")
     # A limit in a new user namespace makes the kernel refuse, and a file stands for Ubuntu's sysctl.
     script = """echo 1 >/proc/sys/user/max_user_namespaces && mount -t tmpfs tmpfs /proc/sys && mkdir /proc/sys/kernel &&
         echo 1 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns && exec unshare --map-user=1 --map-group=1 "$@" """

@@ -259,6 +259,7 @@ def test_dev_run_starts_the_image_where_there_is_no_linux(engine, tmp_path):
     """SKIFF_E2E_BASH may name the bash 3.2 of macOS."""
     for name in "dev", "CMakeLists.txt":
         shutil.copy(ROOT / name, tmp_path)
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
     for name in "packaging", "configs":
         (tmp_path / name).symlink_to(ROOT / name)
     program = tmp_path / "engine"

@@ -1,0 +1,66 @@
+"""The programs behind ./dev select what to build, install only what is missing, and clean up after a signal."""
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from common import ROOT, run, text_of, wait_for
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    shutil.copy(ROOT / "dev", tmp_path)
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    for name in "bin", "third_party":
+        (tmp_path / name).mkdir()
+    return tmp_path
+
+
+def stand_in(checkout, name, script=""):
+    """Writes a program that records its arguments."""
+    path = checkout / "bin" / name
+    path.write_text(f'#!/bin/sh\necho {name} "$@" >>{checkout}/calls\n{script}\n')
+    path.chmod(0o755)
+    return path
+
+
+@pytest.mark.parametrize(
+    "pattern, expected",
+    [
+        ("", " all 6"),
+        ("unit.store", "unit.store$ test_store 0"),
+        ("^unit", "^unit unit_tests 6"),
+        ("e2e.(up|down)", "e2e.(up|down) skiff 6"),
+        ("e2e.up|unit", "e2e.up|unit all 6"),
+    ],
+)
+def test_a_pattern_selects_what_to_build(pattern, expected):
+    script = "import sys, run_tests; print(*vars(run_tests.select(sys.argv[1], 2)).values())"
+    assert run("python3", "-Bc", script, pattern, cwd=ROOT / "scripts").stdout == expected + "\n"
+
+
+def test_only_missing_and_outdated_packages_are_installed(checkout):
+    (checkout / "third_party/packages.txt").write_text(
+        "# A comment\nbuild present\nbuild removed\ntest absent\ntest catch2\nbuild elsewhere sid\nfull other\n"
+    )
+    stand_in(checkout, "dpkg-query", r"printf 'ii  present 1\nrc  removed 1\nii  catch2 2.13\n'")
+    stand_in(checkout, "apt-get")
+    stand_in(checkout, "sudo", 'exec "$@"')
+    run(checkout / "dev", "install", env={"PATH": f"{checkout}/bin:/usr/bin:/bin"})
+    assert text_of(checkout / "calls").endswith(" --no-remove removed absent catch2\n")
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP], ids=lambda number: number.name)
+def test_the_demo_deletes_its_cluster_after_a_signal(checkout, number):
+    answers = "case $1 in ls) echo 'dev-run ok 127.0.0.1:1=default/web:80';; open) touch open; exec sleep 1000;; esac"
+    stand_in(checkout, "unshare")
+    env = {"PATH": f"{checkout}/bin:/usr/bin:/bin", "SKIFF": stand_in(checkout, "skiff", answers)}
+    command = "env", "--default-signal", checkout / "dev", "run"
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True, start_new_session=True) as dev:
+        wait_for("the dashboard", lambda: dev.poll() is not None or (checkout / "open").exists())
+        (os.killpg if number == signal.SIGINT else os.kill)(dev.pid, number)
+        assert "http://127.0.0.1:1." in dev.stdout.read()
+    assert dev.returncode == 128 + number
+    assert text_of(checkout / "calls").endswith("skiff open dev-run\nskiff down dev-run --yes\n")
