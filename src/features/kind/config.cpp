@@ -107,6 +107,8 @@ Result<Config> parse_config(std::string_view text) {
     return bad_request("expected apiVersion: kind.x-k8s.io/v1alpha4 and kind: Cluster");
   }
   SKIFF_TRY(Config config, api::decode_record<Config>(decoded.document));
+  config.has_name = !decoded.document["name"].as_string().empty();
+  config.has_nodes = !decoded.document["nodes"].empty();
   if (config.nodes.empty()) config.nodes.emplace_back();
   return config;
 }

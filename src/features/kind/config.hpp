@@ -63,6 +63,8 @@ struct Networking {
 struct Config {
   std::string name = kDefaultName;
   std::vector<Node> nodes = {Node()};
+  bool has_name = false;  // false: the file leaves it to the default
+  bool has_nodes = false;
   Networking networking;
   std::map<std::string, bool> feature_gates;
   std::map<std::string, std::string> runtime_config;

@@ -24,7 +24,7 @@ class KindFeature final : public Feature, public localcluster::ClusterFileFormat
 
   Result<std::string> cluster_name(std::string_view text) const override {
     SKIFF_TRY(const Config config, parse_config(text));
-    return config.name;
+    return config.has_name ? config.name : "";
   }
 
   Result<localcluster::ClusterDescription> describe(std::string_view text,

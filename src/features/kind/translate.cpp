@@ -208,7 +208,7 @@ Result<localcluster::ClusterDescription> translate(Config config,
   SKIFF_CHECK(out.findings.result());
   return localcluster::ClusterDescription{config.name, std::move(out.settings),
                                           *port == 0 ? std::nullopt : std::optional(*port),
-                                          out.findings.warnings()};
+                                          out.findings.warnings(), config.has_nodes};
 }
 
 }  // namespace skiff::kind

@@ -17,7 +17,7 @@ Result<void> add_description(UpArguments& a, ClusterDescription description) {
   cmdutil::LocalClusterSettings& to = a.values;
   const auto is_unset = [&](const char* flag) { return a.given.insert(flag).second; };
   a.name = std::move(description.name);
-  if (is_unset("nodes")) to.nodes = from.nodes;
+  if (description.lists_nodes && is_unset("nodes")) to.nodes = from.nodes;
   for (cmdutil::NodeLabel& label : to.labels) from.labels.push_back(std::move(label));
   to.labels = std::move(from.labels);
   a.given.insert("labels");
@@ -44,6 +44,8 @@ Result<OwnClusterFile> load_own_file(const std::string& path, std::string_view t
   const api::Value& server_flags = settings.values["server-flags"];
   if (server_flags.is_string())
     return bad_request(settings.origins.at("server-flags") + ": server-flags: expected a list");
+  if (settings.values.has("file"))
+    return bad_request(settings.origins.at("file") + ": a cluster file cannot include another");
   // As flags, both are checked and suggested like the other keys.
   const auto& name = flags.value<std::string>("name", {}, "NAME", "");
   flags.value<std::vector<std::string>>("server-flags", {}, "FLAG,...", "");

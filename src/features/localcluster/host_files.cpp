@@ -231,6 +231,11 @@ Result<void> create_flag_outputs(const cmdutil::LocalClusterSettings& settings) 
   return {};
 }
 
+bool is_in_home(const cmdutil::LocalClusterSettings& settings, const std::string& path) {
+  return std::ranges::any_of(home_paths(settings),
+                             [&](const std::string& home) { return is_at_or_below(path, home); });
+}
+
 void withhold_home(cmdutil::LocalClusterSettings& settings) {
   settings.withheld_paths.merge(home_paths(settings));
   settings.withheld_paths.insert(cmdutil::kHostRoot);

@@ -31,4 +31,7 @@ void withhold_home(cmdutil::LocalClusterSettings& settings);
 void withhold_unshared(const cmdutil::LocalClusterSettings& before,
                        cmdutil::LocalClusterSettings& after);
 
+// Whether nodes that share the home directory have it at or above `path`.
+bool is_in_home(const cmdutil::LocalClusterSettings& settings, const std::string& path);
+
 }  // namespace skiff::localcluster

@@ -204,6 +204,44 @@ constexpr std::string_view kResettableFlags[] = {
     "--snapshot-auto-restore=", "--tls-san=", "--token-auth-file=", "--write-kubeconfig"};
 // clang-format on
 
+// Whether a cluster file may unset the server flag "--NAME=VALUE": `requested` has it, or it is
+// harmless to omit.
+bool may_unset(const std::string& flag, const std::vector<std::string>& requested) {
+  const std::string name = flag.substr(0, flag.find('=') + 1);
+  const auto begins_it = [&](std::string_view start) { return name.starts_with(start); };
+  const auto sets_it = [&](const std::string& given) { return given.starts_with(name); };
+  return flag == name || std::ranges::any_of(kResettableFlags, begins_it) ||
+         std::ranges::any_of(requested, sets_it);
+}
+
+// The file of another tool replaces the nodes with their settings, which depend on each other. So
+// what it omits cannot be kept, and the file is refused if that could give access or lose data.
+Result<void> check_nodes_omit_nothing(const cmdutil::LocalClusterSettings& before,
+                                      const UpArguments& requested) {
+  const cmdutil::LocalClusterSettings& v = requested.values;
+  if (v.node_settings.empty()) return {};
+  if (before.nodes > v.nodes && !requested.given.contains("nodes")) {
+    return bad_request(fmt::format("{} lists no nodes, but the cluster has {}; list those to keep",
+                                   requested.file, before.nodes));
+  }
+  for (std::int64_t n = 1; n <= std::min(before.nodes, v.nodes); ++n) {
+    std::vector<std::string> omitted;
+    for (const std::string& flag : before.of_node(n).flags) {
+      if (!may_unset(flag, v.of_node(n).flags) && !may_unset(flag, v.server_flags))
+        omitted.push_back(flag);
+    }
+    for (const auto& [field, value] : before.of_node(n).kubelet.members()) {
+      if (!v.of_node(n).kubelet.has(field))
+        omitted.push_back(fmt::format("the kubelet's {}", field));
+    }
+    if (omitted.empty()) continue;
+    return bad_request(
+        fmt::format("{} omits these settings of {}: {}; set them, or delete the cluster first",
+                    requested.file, before.name_of_node(n), join(omitted, ", ")));
+  }
+  return {};
+}
+
 // Resets what a cluster file omits, except where that could give access or lose data.
 void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requested) {
   const cmdutil::LocalClusterSettings defaults;
@@ -220,17 +258,18 @@ void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requeste
   if (!s.shares_home_unasked()) s.share_home = defaults.share_home;
   s.publish.clear();
   s.allow_host_ports.clear();
-  s.mounts.clear();
+  // A mount in a shared home directory hides or protects a part of it.
+  const bool shares_home = requested.values.share_home != cmdutil::HomeSharing::none;
+  std::erase_if(s.mounts, [&](const cmdutil::NodeMount& mount) {
+    if (!shares_home || requested.given.contains("mounts") || !is_in_home(s, mount.target))
+      return true;
+    kept.push_back("--mounts=" + mount.to_string());
+    return false;
+  });
   s.node_sizes.clear();
   s.labels.clear();
   std::erase_if(s.server_flags, [&](const std::string& flag) {
-    const std::string name = flag.substr(0, flag.find('=') + 1);
-    const auto begins_it = [&](std::string_view start) { return name.starts_with(start); };
-    const auto sets_it = [&](const std::string& given) { return given.starts_with(name); };
-    if (flag == name || std::ranges::any_of(kResettableFlags, begins_it) ||
-        std::ranges::any_of(requested.values.server_flags, sets_it)) {
-      return true;
-    }
+    if (may_unset(flag, requested.values.server_flags)) return true;
     kept.push_back(flag);
     return false;
   });
@@ -286,11 +325,14 @@ Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
 Result<std::string> name_in_cluster_file(std::string_view path) {
   const std::string file(path);
   SKIFF_TRY(const std::string text, annotate(files::read(file), file));
-  if (const auto format = format_of(text)) return annotate(format->cluster_name(text), file);
   UpArguments a{.name = "", .file = file};
-  cmdutil::CommandLine flags("skiff up", {});
-  add_up_flags(flags, a);
-  SKIFF_CHECK(load_cluster_file(a, flags, false));
+  if (const auto format = format_of(text)) {
+    SKIFF_TRY(a.name, annotate(format->cluster_name(text), file));
+  } else {
+    cmdutil::CommandLine flags("skiff up", {});
+    add_up_flags(flags, a);
+    SKIFF_CHECK(load_cluster_file(a, flags, false));
+  }
   if (!a.name.empty()) return a.name;
   return bad_request(a.file + " has no name; pass the cluster's name instead of the file");
 }
@@ -310,6 +352,7 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   }
   cmdutil::LocalClusterSettings s = before;
   const cmdutil::LocalClusterSettings& v = requested.values;
+  SKIFF_CHECK(check_nodes_omit_nothing(before, requested));
   if (!requested.file.empty()) reset_omitted(s, requested);
   const auto is_set = [&](const char* flag) { return requested.given.contains(flag); };
   if (is_set("port")) s.port = v.port;

@@ -119,6 +119,8 @@ def test_down_needs_a_cluster_file_with_a_name(user):
     for text in "replicaCount: 2", "{}", "nodes: 1", "{name: default, replicaCount: 2}", "{name: default, nodes: x}":
         user.write("values.yaml", text)
         assert "values.yaml" in user.refused("down -f values.yaml")
+    user.write("skiff.yaml", "name: default\nfile: base.yaml")
+    assert "skiff.yaml: line 2" in user.refused("down -f skiff.yaml")
     assert list(user.listed()) == ["default"]
 
 
@@ -192,6 +194,60 @@ def test_a_cluster_file_removes_nothing_by_omission():
     user.write("skiff.yaml", "{nodes: 1, server-flags: [--audit-policy-file=]}")
     assert user.skiff("up -f skiff.yaml").stderr == ""
     assert user.api().names("node") == ["node-1"] and "policy.yaml" not in str(settings_of(user))
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_file_of_kind_removes_nothing_by_omission():
+    user = LocalUser(UID)
+    patches = [
+        "{kind: ClusterConfiguration, apiServer: {extraArgs: {audit-policy-file: /etc/policy.yaml}}}",
+        "{kind: KubeletConfiguration, seccompDefault: true}",
+    ]
+    user.write("policy.yaml", "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
+    nodes = [{"extraMounts": [{"hostPath": "policy.yaml", "containerPath": "/etc/policy.yaml"}]}, {"role": "worker"}]
+
+    def file_with(**fields):
+        return user.write("kind.yaml", json.dumps({**yaml.safe_load(KIND), **fields}))
+
+    user.skiff(f"up -f {file_with(nodes=nodes, kubeadmConfigPatches=patches)}")
+    user.skiff("stop kind")
+    before = settings_of(user, "kind")
+    assert "lists no nodes" in user.refused(f"up -f {file_with()}")
+    for kept, omitted in (patches[:1], "seccompDefault"), (patches[1:], "--audit-policy-file"):
+        assert omitted in user.refused(f"up -f {file_with(nodes=nodes, kubeadmConfigPatches=kept)}")
+    assert settings_of(user, "kind") == before
+    user.skiff(f"up -f {file_with(nodes=nodes, kubeadmConfigPatches=patches[1:])} -- --audit-policy-file=")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_cluster_file_uncovers_nothing_by_omission():
+    user = LocalUser(UID)
+    key = user.write(".ssh/key", "canary\n")
+    (user.home / "empty").mkdir()
+    user.skiff(f"up --share-home ro --mounts empty:{key.parent},empty:/srv/empty")
+    user.skiff("stop")
+    user.write("skiff.yaml", "share-home: ro")
+    user.skiff("up -f skiff.yaml")
+    assert "No such file" in on_node(user, f"cat {key}") and "No such file" in on_node(user, "ls /srv/empty")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_save_returns_no_access_that_was_withdrawn():
+    user = LocalUser(UID)
+    key = user.write(".ssh/key", "canary\n")
+    user.skiff("up --share-home rw --mounts .ssh:/keys --allow-host-ports 5432")
+    user.skiff("save")
+    user.skiff("stop")
+    user.skiff("up --share-home none --mounts= --allow-host-ports= --logins=false -- --node-pod-security=baseline")
+    for name, command in ("copy", "clone default copy"), ("default", "reset default --yes"):
+        user.skiff(command)
+        assert "canary" not in on_node(user, f"cat {key} /keys/key")
+        settings = settings_of(user, name)
+        assert not settings["logins"] and not settings.get("allowHostPorts")
+        assert settings["serverFlags"] == ["--node-pod-security=baseline"]
 
 
 @pytest.mark.isolated

@@ -221,6 +221,8 @@ def test_skiff_manages_a_cluster_from_a_file_of_kind():
     copy.create(busybox_pod("loaded"))
     assert copy.wait_ready("loaded")["spec"]["nodeName"] == "kind-worker"
     assert "failed to rename the node" in user.refused("up copy -f kind.yaml --emulated-version 1.34")
+    assert "has no name" in user.refused("down -f kind.yaml")
+    user.write("kind.yaml", f"{HEAD}name: kind")
     user.skiff("down -f kind.yaml")
     assert list(user.listed()) == ["copy"]
 

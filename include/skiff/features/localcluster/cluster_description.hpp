@@ -17,6 +17,7 @@ struct ClusterDescription {
   cmdutil::LocalClusterSettings settings;
   std::optional<std::uint16_t> port;  // of the API server; unset: the first free one
   std::vector<std::string> warnings;  // one line each, printed before the cluster starts
+  bool lists_nodes = true;            // false: the number of nodes is a default
 };
 
 // A Feature that also derives from this class lets `skiff up -f` read the files of another tool.
@@ -31,6 +32,7 @@ class ClusterFileFormat {
   virtual ~ClusterFileFormat() = default;
   virtual bool recognizes(const api::Value& document) const = 0;
   // These take the content of a file that it recognizes, and change nothing on the host.
+  // The name is "" if the file has none.
   virtual Result<std::string> cluster_name(std::string_view text) const = 0;
   virtual Result<ClusterDescription> describe(std::string_view text,
                                               const Overrides& overrides) const = 0;

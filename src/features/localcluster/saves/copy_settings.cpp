@@ -121,7 +121,15 @@ std::vector<std::string> protect_host_folders(Settings& settings) {
 }
 
 Settings settings_after_reset(Settings current, const Settings& saved) {
+  const auto guards_host = [](const std::string& flag) {
+    return flag.starts_with("--node-pod-security=");
+  };
+  std::vector<std::string> guards;
+  std::ranges::copy_if(current.server_flags, std::back_inserter(guards), guards_host);
   copy_state_settings(saved, current);
+  if (guards.empty()) return current;
+  std::erase_if(current.server_flags, guards_host);
+  current.server_flags.push_back(guards.back());
   return current;
 }
 

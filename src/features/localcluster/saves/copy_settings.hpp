@@ -22,7 +22,8 @@ CopiedSettings portable_settings(const cmdutil::LocalClusterSettings& original);
 // Makes the shared folders of the host read-only, and returns those that were not.
 std::vector<std::string> protect_host_folders(cmdutil::LocalClusterSettings& settings);
 
-// Nodes and server flags are those of the save. How the cluster connects to the host stays.
+// Nodes and server flags are those of the save. How the cluster connects to the host stays, and so
+// does --node-pod-security. A clone of the save starts from these too.
 cmdutil::LocalClusterSettings settings_after_reset(cmdutil::LocalClusterSettings current,
                                                    const cmdutil::LocalClusterSettings& saved);
 

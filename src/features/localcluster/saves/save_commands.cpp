@@ -181,6 +181,8 @@ Result<SavedCluster> stage_copy_of(const cmdutil::LocalCluster& cluster, const S
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   print_out("Copying \"{}\" as it was saved at {}.\n", cluster.name(), format_time(saved.time));
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
+  SKIFF_TRY(const cmdutil::LocalClusterSettings current, cluster.settings());
+  saved.settings = settings_after_reset(current, saved.settings);
   return saved;
 }
 
