@@ -63,7 +63,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
 endif()
 
 # Header-only libraries. They apply to all targets, because those share the precompiled headers.
-foreach(header boost/asio.hpp fmt/format.h rapidjson/reader.h protozero/pbf_reader.hpp CLI/CLI.hpp toml++/toml.h)
+foreach(header boost/asio.hpp fmt/format.h rapidjson/reader.h protozero/pbf_reader.hpp toml++/toml.h)
   cmake_path(GET header PARENT_PATH library)
   find_path(SKIFF_INCLUDE_${library} ${header} REQUIRED)
   include_directories(SYSTEM ${SKIFF_INCLUDE_${library}})

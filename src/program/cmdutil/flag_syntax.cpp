@@ -1,86 +1,98 @@
-// The only file that includes CLI11, which is slow to compile.
 #include "flag_syntax.hpp"
 
 #include <fmt/format.h>
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
 
 namespace skiff::cmdutil {
 namespace {
 
-// Unlike Go, CLI11 reads "--name=" as "--name", and "-n=x" as the value "=x". So the first "=" of
-// each flag is followed by a character that no argument can contain while CLI11 parses it.
-constexpr char kValueMark = '\0';
+class CommandLineSplitter {
+ public:
+  CommandLineSplitter(std::span<const FlagSyntax> flags, std::span<const std::string> args)
+      : flags_(flags), rest_(args) {}
 
-std::string mark_value(std::string arg) {
-  const std::size_t equals = arg.find('=');
-  if (arg.starts_with('-') && equals != arg.npos) arg.insert(equals + 1, 1, kValueMark);
-  return arg;
-}
-
-std::string without_mark(std::string text) {
-  if (text.starts_with(std::string{'=', kValueMark})) text.erase(0, 1);
-  std::erase(text, kValueMark);
-  return text;
-}
-
-void add_remaining(const std::vector<std::string>& remaining, SplitCommandLine& out) {
-  bool after_flags = false;
-  for (const std::string& arg : remaining) {
-    if (after_flags || arg.size() < 2 || arg[0] != '-') {
-      out.positional.push_back(without_mark(arg));
-    } else if (arg == "--") {
-      after_flags = true;
-    } else if (out.unknown_flag.empty()) {
-      out.unknown_flag = arg.substr(0, arg[1] == '-' ? arg.find('=') : 2);
+  Result<SplitCommandLine> split() && {
+    while (!rest_.empty() && !out_.unknown_flag) {
+      const std::string& word = take_word();
+      if (word == "--") {
+        while (!rest_.empty()) out_.positional.push_back(take_word());
+      } else if (word.starts_with("--")) {
+        SKIFF_CHECK(read_long_flag(word));
+      } else if (word.starts_with('-') && word != "-") {
+        SKIFF_CHECK(read_short_flags(word));
+      } else {
+        out_.positional.push_back(word);
+      }
     }
+    return std::move(out_);
   }
-}
+
+ private:
+  using FlagPosition = std::span<const FlagSyntax>::iterator;
+
+  const std::string& take_word() {
+    const std::string& word = rest_.front();
+    rest_ = rest_.subspan(1);
+    return word;
+  }
+
+  // --name or --name=value
+  Result<void> read_long_flag(const std::string& word) {
+    const std::size_t equals = word.find('=');
+    const std::string spelling = word.substr(0, equals);
+    const auto flag = std::ranges::find(flags_, spelling.substr(2), &FlagSyntax::name);
+    if (flag == flags_.end()) {
+      out_.unknown_flag = spelling;
+      return {};
+    }
+    if (equals == std::string::npos) return use(flag, std::nullopt, word);
+    return use(flag, word.substr(equals + 1), word);
+  }
+
+  // -abc, -abcVALUE or -abc=VALUE. Only the last of the flags can have a value.
+  Result<void> read_short_flags(const std::string& word) {
+    for (std::size_t i = 1; i < word.size(); ++i) {
+      const auto flag = std::ranges::find(flags_, word[i], &FlagSyntax::short_name);
+      if (flag == flags_.end()) {
+        out_.unknown_flag = std::string{'-', word[i]};
+        return {};
+      }
+      const std::string after = word.substr(i + 1);
+      if (after.starts_with('=')) return use(flag, after.substr(1), word);
+      if (flag->needs_value && !after.empty()) return use(flag, after, word);
+      SKIFF_CHECK(use(flag, std::nullopt, word));
+    }
+    return {};
+  }
+
+  // A flag that needs a value and has none in its own word takes the next word, whatever that is.
+  Result<void> use(FlagPosition flag, std::optional<std::string> value, const std::string& word) {
+    if (flag->needs_value && !value) {
+      if (rest_.empty()) return bad_request(fmt::format("flag {} needs a value", word));
+      value = take_word();
+    }
+    out_.uses.push_back({static_cast<std::size_t>(flag - flags_.begin()), std::move(value)});
+    return {};
+  }
+
+  std::span<const FlagSyntax> flags_;
+  std::span<const std::string> rest_;
+  SplitCommandLine out_;
+};
 
 }  // namespace
 
 Result<SplitCommandLine> split_command_line(std::span<const FlagSyntax> flags,
                                             std::span<const std::string> args) {
-  CLI::App app;
-  app.set_help_flag();
-  app.allow_extras();
-  std::vector<const CLI::Option*> options;
-  for (const FlagSyntax& flag : flags) {
-    std::string names = "--" + flag.name;
-    if (flag.short_name != '\0') names += fmt::format(",-{}", flag.short_name);
-    options.push_back((flag.needs_value ? app.add_option(names) : app.add_flag(names))->take_all());
+  for (auto flag = flags.begin(); flag != flags.end(); ++flag) {
+    const auto shares_a_name = [&](const FlagSyntax& other) {
+      return other.name == flag->name ||
+             (other.short_name != '\0' && other.short_name == flag->short_name);
+    };
+    SKIFF_ENSURE(std::none_of(flags.begin(), flag, shares_a_name), "two flags share a name");
   }
-  // CLI11 reads "-i=false" as the two flags -i and -=.
-  const CLI::Option* switch_value = options.emplace_back(app.add_option("-=")->take_all());
-
-  std::vector<std::string> reversed;
-  std::transform(args.rbegin(), args.rend(), std::back_inserter(reversed), mark_value);
-  try {
-    app.parse(reversed);
-  } catch (const CLI::ArgumentMismatch&) {
-    return bad_request(fmt::format("flag {} needs a value", args.back()));
-  } catch (const CLI::ParseError& error) {
-    return bad_request(error.what());
-  }
-
-  SplitCommandLine out;
-  std::vector<std::size_t> seen(options.size());
-  for (const CLI::Option* option : app.parse_order()) {
-    const auto flag =
-        static_cast<std::size_t>(std::ranges::find(options, option) - options.begin());
-    const std::string& value = option->results().at(seen[flag]++);
-    if (option != switch_value) {
-      const bool has_value = flags[flag].needs_value || value.starts_with(kValueMark);
-      out.uses.push_back({flag, has_value ? std::optional(without_mark(value)) : std::nullopt});
-    } else if (!out.uses.empty() && !out.uses.back().value) {
-      out.uses.back().value = without_mark(value);
-    } else {
-      out.unknown_flag = "-=";
-    }
-  }
-  add_remaining(app.remaining(), out);
-  return out;
+  return CommandLineSplitter(flags, args).split();
 }
 
 }  // namespace skiff::cmdutil

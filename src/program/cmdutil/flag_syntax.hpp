@@ -1,4 +1,4 @@
-// Splits a command line into flags and positional arguments.
+// Splits a command line into flags and positional arguments, as Go's pflag does.
 #pragma once
 
 #include <optional>
@@ -23,7 +23,8 @@ struct SplitCommandLine {
   };
   std::vector<Use> uses;
   std::vector<std::string> positional;
-  std::string unknown_flag;  // the first, with its dashes and without its value; or ""
+  // With its dashes and without its value. The words after it are not read.
+  std::optional<std::string> unknown_flag;
 };
 
 // Fails with bad_request if a value is missing. Throws if two of `flags` share a name.

@@ -108,9 +108,7 @@ Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args)
   std::vector<FlagSyntax> syntax;
   for (const Flag& f : flags_) syntax.push_back({f.name_, f.short_name_, f.implied_.empty()});
   SKIFF_TRY(SplitCommandLine line, split_command_line(syntax, args));
-  if (!line.unknown_flag.empty()) {
-    return unknown_flag(line.unknown_flag, trim(line.unknown_flag, "-"));
-  }
+  if (line.unknown_flag) return unknown_flag(*line.unknown_flag, trim(*line.unknown_flag, "-"));
   for (const auto& [index, value] : line.uses) {
     Flag& flag = flags_[index];
     SKIFF_CHECK(set(flag, value.value_or(flag.implied_), "--" + flag.name_));

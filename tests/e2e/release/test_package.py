@@ -222,7 +222,7 @@ def test_a_link_does_not_write_into_its_previous_output(tmp_path):
 def test_the_list_has_the_libraries_of_the_link_and_no_others(archives):
     """A library that third_party/packages.txt omits would be missing from the list, and from the cross build."""
     implicit = r"lib(c6|stdc\+\+-\d+|gcc-\d+)-dev|tzdata"
-    headers = r"(libboost[\d.]+|libcli11|libfmt|libprotozero|libtomlplusplus|rapidjson)-dev"
+    headers = r"(libboost[\d.]+|libfmt|libprotozero|libtomlplusplus|rapidjson)-dev"
     assert {name for name in linked(HOST_BUILD) if not re.fullmatch(f"{implicit}|{headers}", name)} == archives.keys()
 
 

@@ -60,6 +60,8 @@ TEST_CASE("an invalid flag produces a one-line error") {
       {{"--quiet="}, "invalid value \"\" for --quiet: expected true or false"},
       {{"-=x"}, "unknown flag -=; --help lists the flags"},
       {{"-5"}, "unknown flag -5; --help lists the flags"},
+      {{"-qz"}, "unknown flag -z; --help lists the flags"},
+      {{"-qd"}, "flag -qd needs a value"},
       {{"-z"}, "unknown flag -z; --help lists the flags"},
   };
   for (const Row& row : rows) {
@@ -104,7 +106,7 @@ TEST_CASE("help lists flags under their headings and merges a repeated heading")
         "      --longer  two\n");
 }
 
-TEST_CASE("flags follow Go's syntax where that of CLI11 differs") {
+TEST_CASE("flags follow Go's syntax") {
   struct Row {
     Words args;
     std::string dir;

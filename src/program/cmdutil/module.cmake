@@ -1,2 +1,0 @@
-# CLI11 is slow to compile.
-list(APPEND separate flag_syntax.cpp)
