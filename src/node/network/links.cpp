@@ -122,11 +122,6 @@ Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
   for (const auto& l : links) {
     if (l.kind != "veth") continue;
     if (auto owner = owner_of(l.alias)) {
-      // Under another name, such as an earlier version's, the link would not be filtered.
-      if (const std::string name = host_interface(owner->sandbox_id); name != l.name) {
-        SKIFF_CHECK(route.change_link(l.index, {.up = false}));
-        SKIFF_CHECK(route.change_link(l.index, {.name = name}));
-      }
       pods.push_back(std::move(*owner));
       pods.back().link = l.index;
     } else if (l.alias.empty() && is_host_interface_name(l.name)) {

@@ -6,7 +6,6 @@
 
 #include "key_record.hpp"
 #include "skiff/api/schema.hpp"
-#include "skiff/storage/store/format.hpp"
 #include "startup_retry.hpp"
 
 namespace skiff::membership {
@@ -46,12 +45,7 @@ class Encryption::StoreEncryptor final : public store::DataKeyEncryptor {
   }
 
   Result<std::string> decrypt(std::string_view key, std::string_view encrypted) const override {
-    Result<std::string> value = known_->load()->decrypt(key, encrypted);
-    if (value || !encryption_.root_keys().contains(pki::encrypted_with(encrypted).value_or(""))) {
-      return value;
-    }
-    return make_error(Code::method_not_allowed, store::kUnreadableKeys,
-                      store::obsolete_format(std::string(key)).message);
+    return known_->load()->decrypt(key, encrypted);
   }
 
   Result<store::EncryptorPtr> with_keys(std::string_view json) const override {

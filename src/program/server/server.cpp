@@ -115,7 +115,6 @@ Result<HostChoices> prepare_start(ServerOptions& options) {
   }
   // The supervisor of a local cluster is its load balancer controller.
   if (is_in_local_cluster(options)) options.controllers.disabled.insert("service-lb");
-  if (state.uses_sqlite()) SKIFF_CHECK(store::reject_obsolete_database(state.sqlite.path));
   if (::access((node.data_dir + "/pki").c_str(), F_OK) != 0) {
     SKIFF_CHECK(daemon::check_port_is_free(node.bind_address, node.https_port, "--https-port"));
   }

@@ -4,7 +4,6 @@
 #include <fstream>
 
 #include "skiff/storage/store/data_keys.hpp"
-#include "skiff/storage/store/format.hpp"
 #include "snapshot_format.hpp"
 
 namespace skiff::store {
@@ -72,8 +71,7 @@ class Reader {
           "was written by a newer skiff (format {}; this one reads up to {}): use that version",
           format, kSnapshotFormat));
     }
-    if (format == 0) return corrupt_error("format 0");
-    if (format < kSnapshotFormat) return obsolete_format(info_.path);
+    if (format < kSnapshotFormat) return corrupt_error(fmt::format("format {}", format));
     return {};
   }
 

@@ -6,7 +6,6 @@
 #include "skiff/lib/http/message.hpp"
 #include "skiff/storage/store/checksum.hpp"
 #include "skiff/storage/store/data_keys.hpp"
-#include "skiff/storage/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -92,7 +91,6 @@ std::string encode_records(std::span<const Record> records, const store::Encrypt
 Result<std::vector<Record>> decode_records(std::string_view bytes,
                                            const store::Encryptor* encryptor) {
   if (bytes.empty()) return damaged("an entry of the log");
-  if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
   if (std::ranges::count(kRecordsVersions, bytes.front()) == 0) {
     // With another code, the user would be advised to replace the data as corrupt.
     return Error{Code::method_not_allowed,

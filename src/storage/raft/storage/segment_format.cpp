@@ -1,7 +1,6 @@
 #include "storage/segment_format.hpp"
 
 #include "skiff/storage/store/checksum.hpp"
-#include "skiff/storage/store/format.hpp"
 
 namespace skiff::raft {
 namespace {
@@ -68,15 +67,9 @@ Result<void> check_segment_format(std::string_view file, const std::string& path
   constexpr std::size_t kSummed = kSegmentHeaderBytes - 8;
   if (file.size() < kSegmentHeaderBytes || !file.starts_with(kSegmentMagic)) return {};
   const std::uint64_t format = store::get_fixed(file.data() + 8, 4);
-  if (format == kSegmentFormat) return {};
   const std::uint64_t sum = store::get_fixed(file.data() + kSummed, 8);
   if (format > kSegmentFormat && sum == store::checksum(file.substr(0, kSummed)))
     return Error{Code::internal, path + " was written by a newer skiff: upgrade this server"};
-  // Format 1 had no checksum there. That of this format shows that only the number is damaged.
-  const std::string ours = encode_segment_header(store::get_fixed(file.data() + 16, 8),
-                                                 store::get_fixed(file.data() + 24, 8));
-  if (format == 1 && sum != store::get_fixed(ours.data() + kSummed, 8))
-    return store::obsolete_format(path);
   return {};
 }
 

@@ -23,7 +23,7 @@ std::string segment_name(std::uint64_t seq);
 std::string encode_segment_header(std::uint64_t seq, std::uint64_t previous_end);
 // Returns `previous_end`, or nothing unless `file` begins with an intact header of segment `seq`.
 std::optional<std::uint64_t> decode_segment_header(std::string_view file, std::uint64_t seq);
-// Fails if the intact header of `file`, which is at `path`, has another release's format.
+// Fails if the intact header of `file`, which is at `path`, has a newer format.
 Result<void> check_segment_format(std::string_view file, const std::string& path);
 
 std::size_t record_bytes(std::size_t payload_bytes);

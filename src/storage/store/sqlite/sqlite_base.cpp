@@ -78,8 +78,7 @@ Error Connection::damaged(std::string_view reason) const {
 }
 
 Error Connection::checksum_error(const RawRecord& raw) const {
-  const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
-  return damaged(fmt::format("record {} does not match its checksum{}", raw.revision, hint));
+  return damaged(fmt::format("record {} does not match its checksum", raw.revision));
 }
 
 Result<void> Connection::compare_digests(const RowDigest& found, const RowDigest& expected) const {

@@ -100,8 +100,6 @@ Result<void> SqliteFile::connect() {
   // SQLite takes a file of one byte for a new database, and deletes its write-ahead log.
   if (struct stat file{}; ::stat(path().c_str(), &file) == 0 && file.st_size == 1)
     return damaged("it is truncated");
-  // SQLite would create a write-ahead log even to read the format. An open database has one.
-  if (!has_wal) SKIFF_CHECK(reject_obsolete_database(path()));
   SKIFF_CHECK(Connection::open());
   if (sqlite3_db_readonly(db_, "main") == 1) {
     return Error{Code::forbidden, "failed to write " + path() +
@@ -150,13 +148,12 @@ Result<void> SqliteFile::check_format(std::int64_t& format) {
   const std::int64_t tables = query_int("SELECT count(*) FROM sqlite_master", code);
   if (code != SQLITE_OK) return error(code, "open");
   if (application == 0 && format == 0 && tables == 0) return {};
-  if (application != kApplicationId || format == 0) {
+  if (application != kApplicationId || format < kFormat) {
     return make_error(Code::invalid, kDamagedDatabase,
                       path() +
                           " is not a skiff database: choose another data directory, or "
                           "move the file away");
   }
-  if (format < kFormat) return obsolete_format(path());
   if (format > kFormat) {
     return Error{Code::invalid,
                  fmt::format("{} was written by a newer skiff (format {}; this one reads up to "

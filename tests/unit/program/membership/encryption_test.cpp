@@ -343,12 +343,4 @@ TEST_CASE("encryption: a database does not use a key that it failed to store") {
   CHECK(ok(finish(c.loop, log->close())));
 }
 
-TEST_CASE("encryption: a value from before data keys is reported as an old format") {
-  Cluster c;
-  const std::string value = c.old_key.encrypt(c.loop.random, "k", "v");
-  const Error error = Encryption::decryptor(c.old_key, "")->decrypt("k", value).error();
-  CHECK(error.reason == store::kUnreadableKeys);
-  CHECK(error.message.find("pre-release format") != std::string::npos);
-}
-
 }  // namespace encryption_test

@@ -84,24 +84,6 @@ void write_contents(const fs::path& path, std::string_view bytes) {
 
 }  // namespace
 
-TEST_CASE("a segment of a pre-release format is rejected and not modified", "[raft][entries]") {
-  Directory dir;
-  {
-    auto segments = dir.open();
-    REQUIRE(segments->load().has_value());
-    REQUIRE(segments->write(begin()).has_value());
-  }
-  const auto files = dir.files();
-  std::string bytes = file_contents(files.front());
-  bytes[8] = 1;
-  bytes.replace(32, 8, 8, '\0');  // it had no checksum
-  write_contents(files.front(), bytes);
-  const auto loaded = dir.open()->load();
-  REQUIRE_FALSE(loaded.has_value());
-  CHECK(loaded.error().message.find("pre-release format") != std::string::npos);
-  CHECK((dir.files() == files && file_contents(files.front()) == bytes));
-}
-
 TEST_CASE("entries are read back across many segments", "[raft][entries]") {
   Directory dir;
   {
@@ -365,9 +347,6 @@ TEST_CASE("records, members and frames round-trip, and corruption is detected", 
     bad[i] = static_cast<char>(bad[i] ^ 0x10);
     CHECK_FALSE(decode_records(bad, nullptr).has_value());
   }
-  const auto old = decode_records('\1' + bytes.substr(1), nullptr);
-  REQUIRE_FALSE(old.has_value());
-  CHECK(old.error().message.find("pre-release format") != std::string::npos);
   const Servers servers{{1, "https://a:1", Role::voter}, {2, "https://b:1", Role::standby}};
   CHECK((*decode_servers(encode_servers(servers)) == servers));
   CHECK_FALSE(
