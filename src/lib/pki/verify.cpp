@@ -73,6 +73,35 @@ bool has_valid_policies(const Path& path) {
   return X509_policy_check(&tree, &explicit_policy, chain, accepted, 0) == X509_PCY_TREE_VALID;
 }
 
+// A client's certificate is a credential, so a mistake in this file alone must not accept one.
+// OpenSSL gets only the path that was found, because it would not try a second one.
+Result<void> check_client_with_openssl(const Path& path, WallTime when) {
+  STACK_OF(X509)* anchors = sk_X509_new_null();
+  STACK_OF(X509)* untrusted_ones = sk_X509_new_null();
+  X509_STORE_CTX* context = X509_STORE_CTX_new();
+  const ScopeExit release([&] {
+    X509_STORE_CTX_free(context);
+    sk_X509_free(untrusted_ones);
+    sk_X509_free(anchors);
+  });
+  ensure_openssl(anchors != nullptr && untrusted_ones != nullptr && context != nullptr, "allocate");
+  for (const ParsedCertificate* certificate : path) {
+    STACK_OF(X509)* stack = certificate == path.back() ? anchors : untrusted_ones;
+    ensure_openssl(sk_X509_push(stack, certificate->x509.get()) > 0, "allocate");
+  }
+  X509* leaf = path.front()->x509.get();
+  ensure_openssl(X509_STORE_CTX_init(context, nullptr, leaf, untrusted_ones) == 1 &&
+                     X509_STORE_CTX_set_purpose(context, X509_PURPOSE_SSL_CLIENT) == 1,
+                 "prepare a verification");
+  X509_STORE_CTX_set0_trusted_stack(context, anchors);
+  X509_STORE_CTX_set_flags(context, X509_V_FLAG_PARTIAL_CHAIN);  // an anchor need not be a root
+  const auto seconds = std::chrono::floor<std::chrono::seconds>(when.time_since_epoch());
+  X509_STORE_CTX_set_time(context, 0, static_cast<std::time_t>(seconds.count()));
+  if (X509_verify_cert(context) == 1) return {};
+  return untrusted(fmt::format("OpenSSL refuses the certificate: {}",
+                               X509_verify_cert_error_string(X509_STORE_CTX_get_error(context))));
+}
+
 // Cross-signed copies of a CA are the same entity, which a path has only once.
 bool is_same_entity(const ParsedCertificate& a, const ParsedCertificate& b) {
   return a.subject == b.subject && a.names_der == b.names_der &&
@@ -145,6 +174,9 @@ class PathSearch {
     if (!has_valid_policies(path_)) return untrusted("the certificate policies are not satisfied");
     return {};
   }
+
+  // Ends with a trusted certificate once run() has succeeded.
+  const Path& path() const { return path_; }
 
  private:
   enum class Role : std::uint8_t { root, intermediate };
@@ -238,7 +270,9 @@ Result<void> TrustStore::verify(std::span<X509* const> chain, const VerifyOption
   SKIFF_CHECK(check_usable(*leaf, options.when));
   if (options.host) SKIFF_CHECK(check_host(*leaf, *options.host));
   PathSearch search(*leaf, intermediates, roots_, options);
-  return digests_.contains(leaf->digest) ? search.check_path() : search.run();
+  SKIFF_CHECK(digests_.contains(leaf->digest) ? search.check_path() : search.run());
+  if (options.purpose != Purpose::client) return {};
+  return check_client_with_openssl(search.path(), options.when);
 }
 
 }  // namespace skiff::pki

@@ -48,7 +48,8 @@ class TrustStore {
   std::vector<x509_st*> native_handles() const;  // owned by this store
 
   // `chain` is the leaf, then possible intermediates in any order. Fails with Code::unauthorized
-  // and the cause, as one line of text. Verifies at most 100 signatures.
+  // and the cause, as one line of text. Tries at most 100 issuers. With Purpose::client, the path
+  // must also pass OpenSSL's verifier.
   Result<void> verify(std::span<x509_st* const> chain, const VerifyOptions& options) const;
 
  private:

@@ -43,10 +43,34 @@ TEST_CASE("chains are trusted as in Go") {
     const Result<void> result = verify_recorded(fields);
     const std::string cause = result ? "" : result.error().message;
     CAPTURE(number, name, cause);
-    if (verdict != "either") CHECK((result ? "trusted" : "refused") == verdict);
+    const bool only_openssl_refuses =
+        verdict == "trusted" && fields.starts_with(';') && cause.starts_with("OpenSSL refuses");
+    if (verdict != "either" && !only_openssl_refuses)
+      CHECK((result ? "trusted" : "refused") == verdict);
     CHECK(ERR_get_error() == 0);
   }
   CHECK(number > 0);
+}
+
+TEST_CASE("a client's certificate must also pass OpenSSL") {
+  const VirtualClock clock;
+  SeededRandom random(1);
+  const auto authority = CertificateAuthority::create(clock, random, "ca");
+  const std::string ca = authority.certificate().to_pem();
+  LeafOptions options;
+  options.subject.common_name = "peer";
+  options.server = options.client = true;
+  const std::string usual = authority.issue(clock, random, options).value().certificate_pem;
+  CHECK(verify_chain(usual, ca, clock.wall(), Purpose::client).has_value());
+  CHECK(verify_chain(usual, usual, clock.wall(), Purpose::client).has_value());
+
+  options.digital_signature = false;  // Go ignores the key usage of a leaf
+  const std::string odd = authority.issue(clock, random, options).value().certificate_pem;
+  CHECK(verify_chain(odd, ca, clock.wall(), Purpose::server).has_value());
+  const Result<void> as_client = verify_chain(odd, ca, clock.wall(), Purpose::client);
+  REQUIRE_FALSE(as_client.has_value());
+  CHECK(as_client.error().code == Code::unauthorized);
+  CHECK(as_client.error().message.find("OpenSSL refuses") != std::string::npos);
 }
 
 TEST_CASE("an invalid certificate in a bundle can be an error") {
