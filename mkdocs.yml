@@ -96,6 +96,7 @@ nav:
   - reference/comparison.md
   - reference/security.md
   - reference/default-roles.md
+  - reference/formats.md
   - reference/data-directory.md
   - reference/deletion.md
   - reference/operations.md

@@ -89,6 +89,7 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   const std::string data_dir = arguments.data_dir;
   if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));
   InstallLock lock;
+  SKIFF_CO_CHECK(daemon::check_data_dir_formats(data_dir));
   if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());
   // Under another init system, the administrator stops skiff.
   if (const auto service = ServiceManager::find()) {

@@ -20,6 +20,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/local_node_settings.hpp"
 #include "skiff/program/agent/options.hpp"
@@ -190,7 +191,8 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   }
   if (number != 1) images.shared_store = cluster.file("node-1/images");
   SKIFF_CHECK(
-      files::write_private(directory + "/images/local-node.json", api::record_json(images)));
+      files::write_private(directory + "/images/local-node.json",
+                           formats::kImageStoreSettings.with_version(api::record_json(images))));
   return directory + "/config.json";
 }
 

@@ -12,6 +12,7 @@
 #include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/certificate.hpp"
@@ -206,13 +207,14 @@ ManifestRecord ManifestRecord::read(const std::string& path) {
   const auto document = text ? api::parse_json(*text) : Result<Value>(text.error());
   if (!document) return record;
   for (const api::Member& m : document->members()) {
+    if (m.name == formats::kVersionMember) continue;  // the names of Addons have no capitals
     record.applied.emplace(m.name, m.value.as_string());
   }
   return record;
 }
 
 Result<void> ManifestRecord::write(const std::string& path) const {
-  Value document = Value::object();
+  Value document = Value::object({{formats::kVersionMember, formats::kManifestRecord.version}});
   for (const auto& [name, file] : applied) document.set(name, file);
   return files::write_private(path, api::to_json(document, 2) + "\n");
 }

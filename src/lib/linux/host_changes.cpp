@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -217,7 +218,9 @@ Result<void> HostRecord::add(const HostChange& change) const {
   const std::string path = path_of(change);
   const std::string text = encode_change(change);
   if (const auto recorded = files::read(path); recorded && *recorded == text) return {};
-  return files::write_private(path, text);  // it must survive whatever the change survives
+  SKIFF_CHECK(files::write_private(path, text));  // it must survive whatever the change survives
+  formats::kHostChanges.mark_directory(directory_);
+  return {};
 }
 
 void HostRecord::forget(const HostChange& change) const { ::unlink(path_of(change).c_str()); }
@@ -225,6 +228,7 @@ void HostRecord::forget(const HostChange& change) const { ::unlink(path_of(chang
 Result<std::vector<HostChange>> HostRecord::read() const {
   std::vector<HostChange> changes;
   if (!exists()) return changes;
+  SKIFF_CHECK(formats::kHostChanges.check_directory(directory_));
   std::error_code ec;
   for (std::filesystem::directory_iterator it(directory_, ec), end; !ec && it != end;
        it.increment(ec)) {

@@ -1,9 +1,15 @@
 #include "skiff/node/kubelet/checkpoints.hpp"
 
 #include "pod/terminal_state.hpp"
+#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 
 namespace skiff::kubelet {
+
+std::string checkpoint_text(std::string json) {
+  return files::with_checksum(formats::kCheckpoint.with_version(std::move(json)));
+}
 
 std::vector<CheckpointFile> checkpoint_files(const std::string& root_dir) {
   std::vector<CheckpointFile> out = {{"dra_manager_state"},

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/directory_watcher.hpp"
 #include "skiff/lib/linux/program.hpp"
@@ -123,7 +124,8 @@ class PluginChain {
   }
 
   Result<void> save() const {
-    return files::write_private(file_, files::with_checksum(api::record_json(record_)));
+    const std::string json = formats::kCheckpoint.with_version(api::record_json(record_));
+    return files::write_private(file_, files::with_checksum(json));
   }
 
   Result<std::string> program_of(const cni::Plugin& plugin) const {

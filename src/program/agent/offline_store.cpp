@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/format_version.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
@@ -59,13 +60,14 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
     api::Value& copy = objects.push_back(object->root());
     api::edit<api::metav1::PartialObjectMetadata>(copy).metadata().clear_managed_fields();
   }
-  return api::to_json(out);
+  return formats::kOfflineCache.with_version(api::to_json(out));
 }
 
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
   SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
   SKIFF_TRY(const std::string text, keys_.decrypt(kEncryptionContext, encrypted));
   SKIFF_TRY(api::Value in, api::parse_stored_json(text));
+  SKIFF_CHECK(api::check_format_version(formats::kOfflineCache, in, path));
   SKIFF_TRY(ResponseFile file, api::decode_record<ResponseFile>(in));
   auto out = std::make_shared<CachedResponse>(std::move(file.response));
   if (path != path_of(out->key)) return invalid("the write was interrupted");
@@ -93,7 +95,7 @@ void OfflineStore::load() {
         report_unknown_key_(
             file.path(),
             "a file of the offline cache was damaged, or has a key that this node no longer has");
-      } else if (!is_unfinished) {
+      } else if (!is_unfinished && response.error().reason != formats::kNewerFormat) {
         report_(file.path(),
                 "a file of the offline cache was damaged; until a server has sent its "
                 "objects again, pods that need them do not start");

@@ -402,6 +402,8 @@ Task<Result<void>> Worker::make_runtime() {
   const std::string& socket = options_.runtime_socket;
   if (!uses_cri()) SKIFF_CO_CHECK(sys::check_kernel());
   SKIFF_CO_CHECK(co_await open_images());
+  SKIFF_CO_CHECK(
+      co_await env_.blocking->run([this] { return check_checkpoint_formats(node_.data_dir); }));
   co_await env_.blocking->run([this] { discard_damaged_checkpoints(node_.data_dir); });
   SKIFF_CO_CHECK(co_await switch_runtime(env, node_.data_dir, socket));
   if (uses_cri()) {

@@ -1,6 +1,7 @@
 // The scrubber's rows for the files of the node components.
 #include <unistd.h>
 
+#include "skiff/api/format_version.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/paced_work.hpp"
@@ -46,6 +47,13 @@ bool discard_checkpoint(const std::string& data_dir, const std::string& name,
 }
 
 }  // namespace
+
+Result<void> Worker::check_checkpoint_formats(const std::string& data_dir) {
+  for (const auto& file : node_checkpoints(data_dir + "/kubelet", data_dir + "/cni")) {
+    SKIFF_CHECK(api::check_format_of_file(formats::kCheckpoint, data_dir + "/" + file.name));
+  }
+  return {};
+}
 
 void Worker::discard_damaged_checkpoints(const std::string& data_dir) {
   for (const auto& [name, is_synced] : node_checkpoints(data_dir + "/kubelet", data_dir + "/cni")) {

@@ -13,6 +13,7 @@
 
 #include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/api/format_version.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -313,6 +314,7 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   auto document = api::parse_yaml(*text);
   if (!document) return annotate(document.error(), file(kSettingsFile));
   const Value& v = *document;
+  SKIFF_CHECK(api::check_format_version(formats::kClusterSettings, v, file(kSettingsFile)));
   if (!v.has("registryPort")) {
     return Error{Code::invalid, file(kSettingsFile) + " was not written by skiff up"};
   }
@@ -323,7 +325,9 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
 }
 
 Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
-  return files::write_private(file(kSettingsFile), api::to_yaml(api::encode_record(s)));
+  Value record = api::encode_record(s);
+  record.set(formats::kVersionMember, formats::kClusterSettings.version);
+  return files::write_private(file(kSettingsFile), api::to_yaml(record));
 }
 
 pid_t LocalCluster::supervisor() const {

@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <filesystem>
 
+#include "skiff/api/format_version.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 
@@ -31,6 +32,13 @@ Result<void> make_data_dir(const std::string& path) {
   return created ? files::sync_parent_directory(path) : Result<void>();
 }
 
+Result<void> check_data_dir_formats(const std::string& data_dir) {
+  for (const formats::StoredFormat& format : formats::kDataDirectoryRecords) {
+    SKIFF_CHECK(api::check_format_of_file(format, fmt::format("{}/{}", data_dir, format.name)));
+  }
+  return formats::kHostChanges.check_directory(data_dir + "/host-changes");
+}
+
 Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir) {
   for (const TimePoint limit = clock->now() + 2s;;) {
     // Opened for each attempt, because the holder may remove the directory.
@@ -38,6 +46,7 @@ Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir) {
     if (!directory) co_return errno_error(errno, "failed to open " + data_dir);
     // This kind of lock is inherited just as the sockets are.
     if (::flock(directory.get(), LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) {
+      SKIFF_CO_CHECK(check_data_dir_formats(data_dir));
       co_return Result<UniqueFd>(std::move(directory));
     }
     if (clock->now() >= limit) break;

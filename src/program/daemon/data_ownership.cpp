@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
@@ -145,7 +146,8 @@ std::optional<Ownership> read_ownership(const std::string& data_dir) {
 Result<void> write_ownership(const std::string& data_dir, const Ownership& ownership) {
   files::AtomicFile file(owner_path(data_dir));
   SKIFF_CHECK(file.open());
-  SKIFF_CHECK(file.write(files::with_checksum(api::record_json(ownership)) + "\n"));
+  const std::string json = formats::kOwnerRecord.with_version(api::record_json(ownership));
+  SKIFF_CHECK(file.write(files::with_checksum(json) + "\n"));
   if (!ownership.found.empty()) SKIFF_CHECK(file.sync());
   return file.commit();
 }
@@ -183,6 +185,7 @@ Result<void> claim_data_dir(const std::string& data_dir) {
                                      " is not complete; run skiff migrate again, or skiff "
                                      "uninstall to delete it"};
   }
+  SKIFF_CHECK(check_data_dir_formats(data_dir));
   if (read_ownership(data_dir)) return make_data_dir(data_dir);
   SKIFF_CHECK(check_no_foreign_files(data_dir));
   Ownership ownership;

@@ -74,7 +74,7 @@ Result<void> keep_unsupplied_root_keys(const std::string& data_dir, const Protec
   return {};
 }
 
-// Earlier releases wrote records without a checksum.
+// Earlier releases wrote records without a checksum or a version.
 Result<void> add_missing_checksum(const std::string& data_dir, const ProtectedFile& file) {
   const Result<std::string> text = files::read(file.path_in(data_dir));
   if (!text || with_record_checksum(file, *text) == *text) return {};
@@ -189,8 +189,7 @@ Result<bool> ProtectedFiles::follow_change(const ProtectedFile& file, const std:
     const std::string name(file.name);
     SKIFF_TRY(const std::string kept, keep_text(data_dir_, name, good, Kept::replaced));
     change = {text, kept};
-    if (!is_derived(file))
-      report_change(data_dir_, name, name + " was edited or replaced", kept);
+    if (!is_derived(file)) report_change(data_dir_, name, name + " was edited or replaced", kept);
   }
   if (file.format == root_keys) return true;  // it has those in use
   // A start has tried only what was there when it began, and uses no kubeconfig.

@@ -7,6 +7,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/kept_files.hpp"
@@ -64,6 +65,10 @@ std::string with_record_checksum(const ProtectedFile& file, std::string_view tex
   if (!parsed || !parsed->is_object()) return std::string(text);
   parsed->erase("checksum");
   if (parsed->members().empty()) return std::string(text);
+  for (const formats::StoredFormat& format : formats::kDataDirectoryRecords) {
+    if (format.name == file.name && !parsed->has(formats::kVersionMember))
+      parsed->set(formats::kVersionMember, format.version);
+  }
   return files::with_checksum(api::to_json(*parsed)) + "\n";
 }
 

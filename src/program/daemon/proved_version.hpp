@@ -34,7 +34,7 @@ class ProvedVersion {
 Result<void> write_listed_file(const std::string& data_dir, const ProtectedFile& file,
                                std::string_view text);
 
-// Returns a record with the right checksum, and any other text as it is.
+// Returns a record with a version and the right checksum, and any other text as it is.
 std::string with_record_checksum(const ProtectedFile& file, std::string_view text);
 
 }  // namespace skiff::daemon

@@ -109,6 +109,7 @@ def start(agent, *flags):
 
 def check_settings_and_time(agent, server):
     settings = json.loads(text_of(agent.data / "agent.json"))
+    assert settings.pop("formatVersion") == 1
     assert settings.pop("checksum") and settings == server.api.expect(200, "GET", "/skiff/v1/ca")["settings"]
     assert "clock skew" not in agent.log(), "the agent changed its clock"
 

@@ -47,7 +47,7 @@ class HostRecord {
   Result<void> add(const HostChange& change) const;
   void forget(const HostChange& change) const;
   // Returns the changes in the order in which to undo them. Skips entries that a power failure has
-  // left incomplete.
+  // left incomplete. Fails if a newer skiff has written the record.
   Result<std::vector<HostChange>> read() const;
 
   // Undoes and forgets all changes, and then removes the record. Appends a sentence to `report` for

@@ -12,7 +12,10 @@ struct CheckpointFile {
   bool is_synced = true;
 };
 
-// Those that may exist. Each is JSON from files::with_checksum(), or was written by release 0.1.0.
+// Adds the version and the checksum to the compact text of a JSON object.
+std::string checkpoint_text(std::string json);
+
+// Those that may exist. Each is JSON from checkpoint_text(), or was written by an earlier release.
 // The kubelet does without one that is missing. Blocks.
 std::vector<CheckpointFile> checkpoint_files(const std::string& root_dir);
 

@@ -95,7 +95,8 @@ class Worker {
   // The node is only a kubelet and a container runtime, in another distribution.
   bool kubelet_only() const { return options_.kubelet.upstream_cluster; }
   runtime::ImageService& node_images() { return cri_images_ ? *cri_images_ : *images_; }
-  static void discard_damaged_checkpoints(const std::string& data_dir);  // blocks
+  static Result<void> check_checkpoint_formats(const std::string& data_dir);  // blocks
+  static void discard_damaged_checkpoints(const std::string& data_dir);       // blocks
   Task<Result<void>> scrub_checkpoints();
   void create_kubelet();
   void add_problem_sources();

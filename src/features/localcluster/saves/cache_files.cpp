@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
@@ -23,6 +24,9 @@ bool is_cache_content(std::string_view path) {
   const std::string_view top = next_token(path, '/');
   return top == "layers" || top == "checksums" || top == "notes";
 }
+
+// An export states its version among the notes, because release 0.2.0 refuses any other entry.
+std::string export_version_directory(const std::string& root) { return root + "/notes"; }
 
 }  // namespace
 
@@ -40,6 +44,7 @@ Result<void> export_cache(const runtime::ImageCache& cache, const std::string& p
   const auto content = [](const sys::TreeEntry& entry) {
     return is_cache_content(entry.path) ? sys::Transfer::copy : sys::Transfer::skip;
   };
+  formats::kImageCacheExport.mark_directory(export_version_directory(cache.root()));
   SKIFF_CHECK(run_as_cluster_root([&] { return write_archive(cache.root(), content, file.fd()); }));
   SKIFF_CHECK(file.sync());
   SKIFF_CHECK(file.commit());
@@ -66,6 +71,7 @@ Result<void> import_cache(const runtime::ImageCache& cache, const std::string& p
   const auto extract = [&]() -> Result<void> {
     const ScopeExit remove([&] { (void)sys::remove_tree(staged); });
     SKIFF_CHECK(extract_archive(file.get(), staged, admit));
+    SKIFF_CHECK(formats::kImageCacheExport.check_directory(export_version_directory(staged)));
     if (::syncfs(hold.get()) != 0) return errno_error(errno, "failed to write " + staged);
     return cache.merge(staged);
   };

@@ -2,9 +2,9 @@
 #pragma once
 
 #include "skiff/api/record.hpp"
-#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/node/kubelet/checkpoints.hpp"
 
 namespace skiff::kubelet {
 
@@ -33,8 +33,7 @@ void write_checkpoint_entries(const std::string& path, const char* key,
                               const std::vector<Entry>& entries) {
   api::Value document;
   document.set(key, api::encode_record(entries));
-  const Result<void> written =
-      files::write_private(path, files::with_checksum(api::to_json(document)));
+  const Result<void> written = files::write_private(path, checkpoint_text(api::to_json(document)));
   if (!written) log::warn("kubelet", "failed to write a checkpoint", {{"error", written.error()}});
 }
 

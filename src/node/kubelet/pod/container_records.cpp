@@ -9,8 +9,8 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
-#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/node/kubelet/checkpoints.hpp"
 #include "skiff/node/kubelet/pod_images.hpp"
 #include "spec/container_config.hpp"
 
@@ -297,8 +297,9 @@ Task<void> ContainerRecords::save() {
   if (!volume_images_.is_null()) lists.edit().json().set(kVolumeImagesKey, volume_images_);
   lists.edit().json().set(kAllocationKey, std::move(allocation.json));
   const Result<void> written = co_await ctx_.env.blocking->run(
-      [directory = pod_directory(), json = files::with_checksum(api::to_json(lists.json())),
-       durable] { return write_checkpoint(directory, json, durable); });
+      [directory = pod_directory(), json = checkpoint_text(api::to_json(lists.json())), durable] {
+        return write_checkpoint(directory, json, durable);
+      });
   if (written) {
     saved_states_ = std::move(states);
   } else {

@@ -4,8 +4,8 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
-#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/node/kubelet/checkpoints.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -29,7 +29,7 @@ Result<void> write_terminal_state(const std::string& root, const std::string& ui
   SKIFF_CHECK(files::make_private_directory(root + "/terminated"));
   files::AtomicFile file(terminal_state_directory(root) + uid, ".new");
   SKIFF_CHECK(file.open());
-  SKIFF_CHECK(file.write(files::with_checksum(api::to_json(out))));
+  SKIFF_CHECK(file.write(checkpoint_text(api::to_json(out))));
   if (sync == CheckpointSync::now) SKIFF_CHECK(file.sync());
   return file.commit();
 }

@@ -7,12 +7,12 @@
 #include <filesystem>
 
 #include "skiff/api/record.hpp"
-#include "skiff/lib/base/file_integrity.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/node/kubelet/checkpoints.hpp"
 #include "volumes/layout.hpp"
 
 namespace skiff::kubelet {
@@ -100,7 +100,7 @@ Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& 
       return errno_error(errno, "mkdir " + r.staging);
     }
   }
-  return files::write_private(directory + kFile, files::with_checksum(api::record_json(r)));
+  return files::write_private(directory + kFile, checkpoint_text(api::record_json(r)));
 }
 
 std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid) {

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 
@@ -58,6 +59,7 @@ Result<UniqueFd> lock_cache_directory(const std::string& path, int operation) {
   struct stat named {};
   if (::fstat(fd.get(), &locked) == 0 && ::stat(path.c_str(), &named) == 0 &&
       locked.st_ino == named.st_ino) {
+    SKIFF_CHECK(formats::kImageCache.check_directory(path));
     return fd;
   }
   return Error{Code::not_found, "the image cache " + path + " was removed"};
@@ -83,6 +85,7 @@ Result<UniqueFd> ImageCache::hold() const {
     for (const char* name : {"/layers", "/checksums", "/ingest", "/notes", "/claims", "/trash"}) {
       SKIFF_CHECK(files::make_private_directory(root_ + name));
     }
+    formats::kImageCache.mark_directory(root_);
     return lock;
   }
 }

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "image/state.hpp"
+#include "skiff/api/format_version.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -11,7 +12,9 @@
 namespace skiff::runtime {
 
 Result<LocalNodeSettings> LocalNodeSettings::read(const std::string& root) {
-  auto settings = api::read_record<LocalNodeSettings>(root + "/local-node.json");
+  const std::string path = root + "/local-node.json";
+  SKIFF_CHECK(api::check_format_of_file(formats::kImageStoreSettings, path));
+  auto settings = api::read_record<LocalNodeSettings>(path);
   if (!settings && settings.error().code == Code::not_found) return LocalNodeSettings();
   return settings;
 }

@@ -39,6 +39,22 @@ TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   CHECK(keys(restarted) == kept);
 }
 
+TEST_CASE("the offline cache does not use a newer format, nor call it damaged") {
+  test::Loop loop;
+  const test::Directory directory;
+  const auto root_key = pki::EncryptionKeys::generate(*loop.env.random);
+  const std::string path = std::string(directory.path) + "/" + pki::sha256_hex("pods");
+  for (const std::string version : {"", R"("formatVersion":1,)", R"("formatVersion":2,)"}) {
+    CAPTURE(version);
+    const std::string json = "{" + version + R"("key":"pods","autonomous":true})";
+    REQUIRE(files::write_private(path, root_key.encrypt(*loop.env.random, "offline cache", json)));
+    OfflineStore store(loop.env, directory.path, root_key, true);
+    store.on_damage([](const std::string&, const std::string& report) { FAIL(report); });
+    store.load();
+    CHECK((store.find("pods") == nullptr) == version.ends_with("2,"));
+  }
+}
+
 TEST_CASE("the offline cache rewrites a damaged file from memory") {
   test::Loop loop;
   const test::Directory directory;
