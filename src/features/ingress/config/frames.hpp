@@ -11,7 +11,7 @@ namespace skiff::ingress {
 struct ConfigFrame {
   std::optional<std::vector<ServerIdentity>> identities;  // all of them
   CertificateRequests certificate_requests;
-  std::optional<std::uint16_t> certificate_request_port;  // 0.1.0 sends none, and means all
+  std::uint16_t certificate_request_port = 0;  // the only port that requests them
 
   Updates<Pool> pools;
   Updates<PolicySource> policies;     // the annotations and credentials of Ingresses

@@ -122,7 +122,7 @@ class Proxy final : public serving::Service {
 
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
-    if (certificate_request_port_.value_or(port) == port) {
+    if (certificate_request_port_ == port) {
       tls.request_certificate_for = certificate_requests_;
     }
     // A Secret has several entries if its uses are not consecutive.
@@ -166,7 +166,7 @@ class Proxy final : public serving::Service {
   HostOwners next_owners_;
   std::vector<ServerIdentity> identities_;
   CertificateRequests certificate_requests_;
-  std::optional<std::uint16_t> certificate_request_port_;
+  std::uint16_t certificate_request_port_ = 0;
   serving::StaleEntries<Pool> stale_pools_;
   serving::StaleEntries<PolicySource> stale_policies_;
   serving::StaleEntries<TlsSettings> stale_tls_settings_;
