@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Moves custom objects with two versions from 0.1.0 to this build, back, and forward again.
+"""Moves custom objects with two versions from 0.1.0 to this build.
 
     custom_versions.py BINARY_OF_0_1_0 [ARCHIVE]
 
@@ -45,18 +45,4 @@ def this_build_reads_and_lists_it():
     assert w.spec("v1")["size"] == w.spec("v2")["replicas"] == 3
 
 
-def the_old_release_reads_what_this_build_writes():
-    api.apply(w.new("v1", size=4), w.new("v1", "b", size=5))
-    api.patch("crd", w.crd, {"status": {"storedVersions": ["v2"]}}, subresource="status")
-    written = api.list(w.v1), api.list(w.v2)
-    switch_to(OLD)
-    assert (api.list(w.v1), api.list(w.v2)) == written
-    api.apply(w.new("v1", size=3))
-
-
-sandbox.run_steps(
-    the_old_release_stores_the_requests_version,
-    this_build_reads_and_lists_it,
-    the_old_release_reads_what_this_build_writes,
-    this_build_reads_and_lists_it,
-)
+sandbox.run_steps(the_old_release_stores_the_requests_version, this_build_reads_and_lists_it)

@@ -35,12 +35,12 @@ constexpr Duration kMaxWithoutLeader = std::chrono::seconds(3);  // longer than 
 // As upstream, for the events that precede the removal of a CRD, such as its objects' deletions.
 constexpr Duration kDrainAfterChange = std::chrono::seconds(1);
 
-// Whether two states of a CRD differ in their spec. In 0.1.0, deletion raised the generation.
+// Whether two states of a CRD differ in their spec.
 bool has_other_spec(const store::ItemPtr& first, const store::ItemPtr& now) {
   if (!first || !now || first == now) return first != now;
   const api::ObjectPtr a = api::Object::wrap(nullptr, first->value);
   const api::ObjectPtr b = api::Object::wrap(nullptr, now->value);
-  return a->uid() != b->uid() || (a->generation() != b->generation() && !b->deleting());
+  return a->uid() != b->uid() || a->generation() != b->generation();
 }
 
 // The WebSocket transport of a watch, which the fabric8 Java client and browsers use. Each event is
