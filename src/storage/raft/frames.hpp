@@ -26,7 +26,7 @@ enum class FrameType : std::uint8_t {
   compare = 15,            // index, term: asks for a report
   report = 16,             // index, StateReport
   verdict = 17,            // index, term, the report's nonce, Integrity
-  log_report = 18,         // nonce, LogReport: answers an inquiry, which release 0.1.0 never sends
+  log_report = 18,         // nonce, LogReport: answers an inquiry
 };
 
 struct FrameHeader {

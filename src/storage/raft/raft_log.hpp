@@ -236,7 +236,7 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   void set_doubt(std::optional<Doubt> doubt);
   void resolve_doubt();
   void inquire(const Servers& missing);
-  bool admit_in_doubt(Id from, skiff_message& message);
+  bool admit_in_doubt(skiff_message& message);
   void receive_log_report(Id from, std::string_view payload);
   std::string doubt_problem() const;
   void answer_if_inquiry(Id from, const skiff_message& message);

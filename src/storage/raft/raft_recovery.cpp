@@ -145,15 +145,11 @@ void RaftLogImpl::inquire(const Servers& missing) {
 }
 
 // Returns false if the core must not see the message, which it may change.
-bool RaftLogImpl::admit_in_doubt(Id from, skiff_message& m) {
+bool RaftLogImpl::admit_in_doubt(skiff_message& m) {
   if (!doubt()) return true;
   if (has_lost_term() || m.type == SKIFF_TIMEOUT_NOW) return false;
   if (m.type != SKIFF_VOTE || is_inquiry(m)) return true;
-  // A candidate is not in doubt. This is all that release 0.1.0 reports.
   const Position last{m.log_term, m.index};
-  const Term term = m.pre_vote && m.term > 0 ? m.term - 1 : m.term;
-  LogReport& report = log_reports_[from];
-  if (term > report.term) report = {term, last, {}, 0, std::move(report.servers)};
   if (last < doubt()->bound) m.log_term = m.index = 0;  // the core refuses that
   return true;
 }

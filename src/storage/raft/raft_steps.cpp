@@ -442,7 +442,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   }
   latency_.report(header.from, message->disk_latency);
   skiff_message& m = message->fields;
-  if (!admit_in_doubt(header.from, m)) return answer_if_inquiry(header.from, m);
+  if (!admit_in_doubt(m)) return answer_if_inquiry(header.from, m);
   if (m.type == SKIFF_APPEND && !admit_append(*message)) return;
   m.peer = header.from;
   m.address = header.address.c_str();
