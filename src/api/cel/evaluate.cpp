@@ -2,6 +2,7 @@
 // counts a variable with its fields and indexes as one "attribute".
 #include <cmath>
 
+#include "cel/check.hpp"
 #include "cel/formatting.hpp"
 #include "cel/functions.hpp"
 #include "cel/messages.hpp"
@@ -164,8 +165,9 @@ class Evaluator {
       case Type::list:
         return list(n);
       case Type::map:
-      case Type::structure:
         return map(n);
+      case Type::structure:
+        return structure(n);
       case Type::logical_and:
         return logic(n, false);
       case Type::logical_or:
@@ -362,6 +364,14 @@ class Evaluator {
     charge(n.type == Node::Type::map ? kMapCost : kStructCost);
     if (message_type(n.text)) return message_value(n.text, out);
     return make_map(std::move(out));
+  }
+
+  Result<Data> structure(const Node& n) {
+    if (n.text == "Object" || n.text == "JSONPatch") {
+      if (const Result<void> named = validate_type_names(n); !named)
+        return evaluation_error("type mismatch: " + named.error().message);
+    }
+    return map(n);
   }
 
   Result<bool> evaluate_bool(const Node& n) {

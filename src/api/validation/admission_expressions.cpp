@@ -80,12 +80,12 @@ class AdmissionExpressions {
     return checked->type;
   }
 
-  // Evaluation ignores the names, so that the policies of 0.1.0 keep their effect.
+  // Upstream accepts such a policy too, and only fails its evaluations.
   void warn_of_type_names(const Path& path, const std::string& text) {
     const auto parsed = cel::parse(text);
     if (!parsed) return;
     if (const auto named = cel::validate_type_names(*parsed->root); !named)
-      errors_.warn(path + ": " + named.error().message + ", or kube-apiserver cannot apply it");
+      errors_.warn(path + ": " + named.error().message + ", or the mutation fails");
   }
 
   void match_conditions(const Path& path,
