@@ -1,5 +1,6 @@
-"""This build reads what earlier releases wrote: the files in tests/upgrade/formats/CLUSTER_VERSION. With --record, it
-first writes those of its own newest cluster version, which must not exist. Their keys protect nothing."""
+"""This build reads what earlier releases wrote: the files in tests/upgrade/formats/CLUSTER_VERSION, and those of later
+releases with the same cluster version in its subfolders. With --record, it first writes those of its own release, which
+must not exist. Their keys protect nothing."""
 import base64
 import json
 import platform
@@ -72,7 +73,10 @@ def fill(server):
 
 def record(name, *flags):
     server = Server(*FLAGS, *flags).start()
-    directory = FORMATS / str(upgrade_status(server)["clusterVersion"])
+    status = upgrade_status(server)
+    directory = FORMATS / str(status["clusterVersion"])
+    if (directory / "raft.json").exists():  # the last file that an earlier release has recorded
+        directory /= status["members"][0]["version"].partition("+skiff.")[2]
     directory.mkdir(exist_ok=True)
     assert not (directory / f"{name}.tar.xz").exists(), f"{directory} is recorded, and must not change"
     fill(server)
@@ -124,7 +128,11 @@ def recordings(pytestconfig):
     if pytestconfig.option.record:
         record_local_cluster(record("single"))
         record("raft", "--cluster-init")
-    return sorted(FORMATS.iterdir())
+    return sorted(path.parent for path in FORMATS.rglob("single.json"))
+
+
+def cluster_version_of(directory):
+    return int(directory.relative_to(FORMATS).parts[0])
 
 
 def age_certificates(data):
@@ -171,9 +179,9 @@ def test_the_data_of_every_supported_version_is_read(recordings, source):
         assert len(found) == 5 and includes(found, expected), directory  # a later release may add defaults
 
         status = upgrade_status(server)
-        assert str(status["clusterVersion"]) == directory.name
+        assert status["clusterVersion"] == cluster_version_of(directory)
         oldest, newest = map(int, status["members"][0]["clusterVersions"].split("-"))
-        assert sorted(int(one.name) for one in recordings) == list(range(oldest, newest + 1))
+        assert set(map(cluster_version_of, recordings)) == set(range(oldest, newest + 1))
 
         with pytest.raises(ApiError, match="already allocated"):
             server.api.create(service("other", "other", [{"port": 80, "nodePort": 30080}], type="NodePort"))
