@@ -35,7 +35,9 @@ class LocalUpgrade:
         self.directory = self.user.clusters / "default/node-1"
         self.history, self.hook, self.contents = History(), webhook_at("host.skiff.internal"), []
 
-    def steps(self):
+    def steps(self, one_way):
+        if one_way:
+            return [self.start, self.upgrade, self.history.check, self.reset_to_the_old_save, self.finalize]
         moves = [self.upgrade, self.roll_back, self.upgrade]
         saves = [self.reset_to_the_old_save, self.roll_back_to_a_new_save, self.upgrade]
         return [self.start, *moves, self.history.check, *saves, self.finalize]

@@ -33,6 +33,9 @@ def main():
         help="server: a single one; raft, etcd: three servers and an agent; local, rootless: a local cluster with a save "
         "(default: all)",
     )
+    parser.add_argument(
+        "--one-way", action="store_true", help="do not go back; for a build before the previous release"
+    )
     options = parser.parse_args()
     if unknown := set(options.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {', '.join(sorted(unknown))}")
@@ -42,11 +45,12 @@ def main():
         parser.error(f"{options.old} and {SKIFF} are the same build")
     if len(options.scenarios) != 1:  # a process has one sandbox
         names = options.scenarios or SCENARIOS
-        failed = [name for name in names if subprocess.call([sys.executable, __file__, options.old, name])]
+        command = [sys.executable, __file__, *(["--one-way"] if options.one_way else []), options.old]
+        failed = [name for name in names if subprocess.call([*command, name])]
         sys.exit(f"failed: {', '.join(failed)}" if failed else 0)
     print(f"{options.scenarios[0]}:")
     sandbox.enter()
-    sandbox.run_steps(*SCENARIOS[options.scenarios[0]](options.old, SKIFF).steps())
+    sandbox.run_steps(*SCENARIOS[options.scenarios[0]](options.old, SKIFF).steps(options.one_way))
 
 
 if __name__ == "__main__":

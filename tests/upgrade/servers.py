@@ -30,8 +30,8 @@ class ServerUpgrade:
         self.registry = images.Registry(sandbox.directory(), host=BRIDGE_IP)
         self.containers = {}  # the IDs of those that must not restart, by the name of their pod
 
-    def steps(self):
-        moves = [self.upgrade, self.roll_back, self.upgrade]
+    def steps(self, one_way):
+        moves = [self.upgrade] if one_way else [self.upgrade, self.roll_back, self.upgrade]
         return [self.start, *moves, self.finalize, self.history.check, self.delete_pods]
 
     def load(self, *layers, name):
