@@ -9,6 +9,7 @@
 #include "ineffective_flags.hpp"
 #include "runtime_config.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/program/daemon/version.hpp"
@@ -37,12 +38,36 @@ struct ApiFlags {
   bool version = false;
 };
 
+// Upstream's round trips to etcd leave a controller time to find a terminating pod in its cache.
+// Tests rely on that, since without a scheduler and a kubelet most pods are removed at once.
+class DeletionPause final : public registry::AdmissionPlugin {
+ public:
+  explicit DeletionPause(Clock& clock) : clock_(clock) {}
+
+  bool needs_preparation(const registry::Registry::Write& /*write*/,
+                         const registry::WriteContext& context) override {
+    return context.finishes_deletion;
+  }
+  Task<Result<void>> prepare(const registry::Registry::Write* /*write*/,
+                             registry::WriteContext* /*context*/) override {
+    co_await clock_.sleep_for(std::chrono::milliseconds(20));
+    co_return Result<void>();
+  }
+
+ private:
+  Clock& clock_;
+};
+
 class ApiServerOnly final : public Feature {
  public:
   explicit ApiServerOnly(ApiFlags flags) : flags_(std::move(flags)) {}
 
   void narrow_scope(ServerScope& scope) const override {
     scope.node = scope.addons = scope.controllers = false;
+  }
+
+  void add_admission_plugins(const ServerContext& server, AdmissionPlugins& plugins) override {
+    plugins.push_back(std::make_shared<DeletionPause>(*server.env.clock));
   }
 
   Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& api) override {
@@ -226,9 +251,6 @@ Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   use_upstream_defaults(line, o.access);
   o.access.settings.authentication.anonymous = a.anonymous;
   SKIFF_TRY(o.api.is_disabled, disabled_by_runtime_config(a.runtime_config));
-  // Upstream's round trips to etcd leave a controller time to find a terminating pod in its cache.
-  // Tests rely on that, since without a scheduler and a kubelet most pods are removed at once.
-  o.api.deletion_pause = std::chrono::milliseconds(20);
   SKIFF_CHECK(choose_credentials(a, o));
   SKIFF_CHECK(choose_store(a, o));
   if (a.advertise_address && !a.advertise_address->unspecified())

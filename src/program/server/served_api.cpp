@@ -161,7 +161,6 @@ Task<Result<ServedApi>> serve_api(ApiInputs in) {
   if (options.api.is_disabled) settings.is_disabled = options.api.is_disabled;
   settings.event_ttl = options.api.event_ttl.value_or(settings.event_ttl);
   settings.has_etcd_default_limit = options.membership.datastore.endpoints.empty();
-  settings.deletion_pause = options.api.deletion_pause;
   auto& registry = exits.make<registry::Registry>(api_env, *datastore.store, std::move(settings));
   auto& tasks = exits.make<TaskGroup>(api_env.executor);
   exits.defer_join("the registry", tasks);

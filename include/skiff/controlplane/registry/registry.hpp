@@ -107,6 +107,7 @@ struct WriteContext {
   // admission and the check of the namespace are skipped.
   bool bootstrap = false;
   bool deletes_collection = false;  // set by the registry: the request itself names no object
+  bool finishes_deletion = false;   // set by the registry: the request has marked the pod already
   bool force = false;               // server-side apply: take ownership of conflicting fields
   FieldValidation field_validation = FieldValidation::ignore;
   // Duplicates found while parsing the body (`duplicate field "spec.paused"`). They cause an error
@@ -219,8 +220,6 @@ struct Options {
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
-  // Between the two writes that mark a pod as terminating and remove it in one request.
-  Duration deletion_pause = Duration::zero();
   // Whether custom objects above 1.5 MiB are refused. False if etcd itself decides.
   bool has_etcd_default_limit = true;
   // If null, serviceaccounts/token returns 404; must outlive the registry.

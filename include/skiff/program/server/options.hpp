@@ -18,7 +18,6 @@ struct ApiSettings {
   std::vector<std::string> audiences;             // of accepted tokens; empty: the issuer
   std::vector<pki::PublicKey> verification_keys;  // of ServiceAccount tokens, besides its own
   std::optional<Duration> event_ttl;              // empty: the registry's default
-  Duration deletion_pause = Duration::zero();     // see registry::Options
   registry::Catalog::Filter is_disabled;  // if set, it alone decides which kinds are not served
 };
 

@@ -28,6 +28,9 @@ struct Strategy {
   bool needs_resource_version = false;
   // DELETE answers with the object instead of a Status.
   bool returns_deleted = false;
+  // The plural of a core resource whose object of the same name is deleted right after this one,
+  // even if no controller runs (a Service's Endpoints).
+  std::string_view removed_with;
   // Dependents are orphaned unless the caller says otherwise.
   bool orphans_by_default = false;
   // DELETE without a propagation policy gets a warning (Job).

@@ -311,6 +311,7 @@ void add_core(StrategyTable& rows) {
   Strategy& service = with_status(rows, "", "services", R"({"loadBalancer":{}})");
   service.create_on_update = true;
   service.returns_deleted = true;
+  service.removed_with = "endpoints";
   service.on_create = services::on_create;
   service.on_update = services::on_update;
 

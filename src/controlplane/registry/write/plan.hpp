@@ -104,6 +104,9 @@ Task<Result<void>> read_custom(Core* core, const Target* target, Plan* plan,
 // After admit() for a custom object: converts plan.op to the storage version, and removes it if it
 // then changes nothing.
 Result<void> to_storage(const Target& target, Plan& plan);
+// After to_storage(): refuses an object that etcd would refuse with its default limit, which a
+// store of skiff's own lacks. First leaves out the managedFields, if that is allowed.
+Result<void> fit_etcd_limit(const Core& core, const Write& write, Plan& plan);
 // False if writing plan.replaces back might change the stored object, as migration tools intend.
 bool is_stored_as_read(const api::Resource& served, const Plan& plan);
 // Whether the request or the existing object is in another version than its CRD's storage version.

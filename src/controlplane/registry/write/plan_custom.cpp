@@ -64,4 +64,24 @@ Result<void> to_storage(const Target& target, Plan& plan) {
   return {};
 }
 
+// Upstream stores built-in objects as protobuf, so only the JSON of a custom object says whether
+// etcd would take it. An object that is too large already must stay writable, and any deletable.
+Result<void> fit_etcd_limit(const Core& core, const Write& write, Plan& plan) {
+  constexpr std::size_t kLimit = std::size_t{1536} * 1024;
+  if (!core.options.has_etcd_default_limit || !plan.op || plan.op->value.size() <= kLimit ||
+      write.type == Write::Type::remove || plan.removed || plan.dry_run ||
+      (plan.stored && plan.stored->value.size() > kLimit)) {
+    return {};
+  }
+  // As upstream, only an apply needs its managedFields to fit.
+  if (plan.is_object && write.patch_type != api::PatchType::apply) {
+    const api::Resource& storage = *write.target.resource->custom->stored;
+    const ObjectPtr object = object_of(uncommitted_item(*plan.op));
+    SKIFF_CHECK(offload(
+        [&] { plan.op = put_op(storage, plan.op->key, object->root(), "", plan.op->expect); }));
+    if (plan.op->value.size() <= kLimit) return {};
+  }
+  return Error{Code::internal, "etcdserver: request is too large"};  // clients match the text
+}
+
 }  // namespace skiff::registry

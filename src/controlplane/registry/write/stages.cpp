@@ -170,7 +170,10 @@ Result<void> advance_plan(Core& core, Write& write, const WriteContext& context,
   if (plan.creates_with_version) {
     return Error{Code::internal, "resourceVersion should not be set on objects to be created"};
   }
-  if (write.target.resource->custom) SKIFF_CHECK(to_storage(write.target, plan));
+  if (write.target.resource->custom) {
+    SKIFF_CHECK(to_storage(write.target, plan));
+    SKIFF_CHECK(fit_etcd_limit(core, write, plan));
+  }
   stage = Stage::done;
   return is_evaluated_last(plan) ? evaluate(core, write, context, plan) : Result<void>();
 }

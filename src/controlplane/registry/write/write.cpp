@@ -5,9 +5,8 @@
 #include "skiff/api/stored_json.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/lib/base/contain.hpp"
-#include "storage/conversion.hpp"
-#include "storage/encode.hpp"
 #include "storage/keys.hpp"
+#include "write/complete.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -35,32 +34,6 @@ class WriteRequest {
   Write head_;
   std::string body_;
 };
-
-// `item` is the committed one, or null for a dry run or a no-op write.
-Task<Result<Written>> write_result(Core* core, const Target* target, const Plan* plan,
-                                   ItemPtr item) {
-  const api::Resource& served = *target->resource;
-  if (plan->response) {
-    const ItemPtr& response = plan->response;
-    // In-process clients wait until their caches have reached the revision of a deletion.
-    item = item ? make_item(item->key, with_revision(response->value, item->modified),
-                            item->created, item->modified)
-                : response;
-    item = served_item(served, item);
-  } else {
-    if (!item) item = uncommitted_item(*plan->op);
-    if (served.custom) {
-      std::atomic_ref(item->intact).store(true, std::memory_order_relaxed);  // it was just encoded
-      SKIFF_CO_CHECK(
-          co_await from_storage({core->admission}, target->resource, std::span(&item, 1)));
-    }
-    item = plan->render ? plan->render(*target, item) : served_item(served, item);
-  }
-  co_return Written{.item = std::move(item),
-                    .created = plan->created,
-                    .removed = plan->removed,
-                    .returns_status = plan->removed && !delete_returns_object(served)};
-}
 
 // Translates the store's error into upstream's message.
 Error to_api_error(const Core& core, const api::Resource& served, const Plan& plan,
@@ -162,18 +135,6 @@ Result<void> check_planned(const Core& core, const api::Resource& served, const 
   return to_api_error(core, served, plan, plan.op->key, {Code::already_exists, ""});
 }
 
-constexpr const char* kEtcdTooLarge = "etcdserver: request is too large";  // clients match it
-
-// Whether etcd would refuse the object with its default limit, which a store of skiff's own lacks.
-// Upstream stores built-in objects as protobuf, so their JSON says too little. An object that is
-// too large already must stay writable, and any must stay deletable.
-bool exceeds_etcd_limit(const Core& core, const Write& write, const Plan& plan) {
-  constexpr std::size_t kLimit = 1536 * 1024;
-  return plan.op && plan.op->value.size() > kLimit && core.options.has_etcd_default_limit &&
-         write.target.resource->custom && write.type != Write::Type::remove && !plan.removed &&
-         !plan.dry_run && !(plan.stored && plan.stored->value.size() > kLimit);
-}
-
 // Turns the plan into the argument of Store::commit(), which must follow without suspending. A Raft
 // leader then checks it in its own term, instead of forwarding it to its successor.
 Result<std::vector<store::Op>> take_transaction(Core& core, const WriteContext& context,
@@ -192,76 +153,6 @@ Result<std::vector<store::Op>> take_transaction(Core& core, const WriteContext& 
   for (store::Op& put : transaction.puts) put.author = transaction.author;
   if (context.leadership) transaction.election_term = context.leadership->election_term();
   return ops;
-}
-
-void schedule_expiry(Core& core, const Target& target, const Plan& plan, const store::Item& item) {
-  if (plan.removed || !strategy_of(keys::hub(*target.resource)).expires) return;
-  core.expiry.schedule(item, core.options.event_ttl);
-}
-
-// Runs plan->continuation for the committed `item`, and returns the result of the whole request.
-// After a crash or a cancellation, the client has no response and repeats the request. Otherwise
-// the kubelet or the pod garbage collector removes a pod that is left terminating.
-Task<Result<Written>> continue_deletion(Core* core, const Target* target, const Plan* plan,
-                                        WriteContext context, ItemPtr item) {
-  Write rest{{.type = Write::Type::remove, .delete_options = plan->continuation->options}, *target};
-  rest.target.subresource.clear();
-  if (plan->continuation->on_change != Continuation::OnChange::proceed)
-    rest.delete_options.resource_version = fmt::to_string(item->modified);
-  // The first step was permitted, and a new leader would not repeat it.
-  context.recheck_access = nullptr;
-  context.leadership = nullptr;
-  if (const Duration pause = core->options.deletion_pause; pause > Duration::zero())
-    co_await core->env.clock->sleep_for(pause);
-  const bool is_delete = plan->operation == Operation::remove && !plan->admitted;
-  const Origin origin = is_delete ? Origin::removal : Origin::continuation;
-  const auto deleted = co_await write_one(core, std::move(rest), std::move(context), origin);
-  if (deleted) co_return co_await write_result(core, target, plan, deleted->item);
-  // Another writer may have removed the object first.
-  const auto current = core->store.get(item->key);
-  const bool gone =
-      current ? (*current)->created != item->created : current.error().code == Code::not_found;
-  if (gone) co_return co_await write_result(core, target, plan, std::move(item));
-  // The first step is stored, so the error must not say that nothing was written.
-  Error error = deleted.error();
-  if (error.code == Code::unavailable) error.message = "the deletion has begun, but did not finish";
-  co_return error;
-}
-
-// As upstream, the Endpoints of a Service go with it, even if no controller runs. The Service is
-// gone, so a failure is only logged.
-Task<Result<Written>> remove_endpoints(Core* core, const Target* service, const Plan* plan,
-                                       WriteContext context, ItemPtr item) {
-  if (const ItemPtr endpoints = core->find("", "endpoints", service->ns, service->name)) {
-    Write removal{{Write::Type::remove},
-                  {core->catalog.find("", "v1", "endpoints"), service->ns, service->name}};
-    removal.delete_options.uid = object_of(endpoints)->uid();  // spares those of a new Service
-    context.recheck_access = nullptr;
-    const auto deleted =
-        co_await write_one(core, std::move(removal), std::move(context), Origin::continuation);
-    const Code code = deleted.error().code;
-    if (!deleted && code != Code::not_found && code != Code::conflict) {
-      log::warn("registry", "failed to delete the Endpoints of a Service",
-                {{"namespace", service->ns}, {"name", service->name}, {"error", deleted.error()}});
-    }
-  }
-  co_return co_await write_result(core, service, plan, std::move(item));
-}
-
-// Does what follows the commit of `item`, and returns the result of the request.
-Task<Result<Written>> complete(Core* core, const Target* target, const Plan* plan,
-                               const WriteContext& context, ItemPtr item) {
-  schedule_expiry(*core, *target, *plan, *item);
-  if (plan->continuation) return continue_deletion(core, target, plan, context, std::move(item));
-  if (plan->removed && target->resource->is("", "services"))
-    return remove_endpoints(core, target, plan, context, std::move(item));
-  return write_result(core, target, plan, std::move(item));
-}
-
-// Whether complete() has failed for a change after which the request is evaluated again.
-bool was_overtaken(const Plan& plan, const Error& error) {
-  return error.code == Code::conflict && plan.continuation &&
-         plan.continuation->on_change == Continuation::OnChange::plan_again;
 }
 
 }  // namespace
@@ -301,13 +192,6 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
       planned = contain_exception(core->env, "registry", write.target.resource->plural);
     }
     if (planned) planned = check_planned(*core, *write.target.resource, plan);
-    const bool too_large = planned && exceeds_etcd_limit(*core, write, plan);
-    if (too_large && should_plan_again(write, plan, {Code::too_large, ""})) {
-      progress.too_large = true;
-      SKIFF_CO_TRY(write, request.copy());
-      continue;
-    }
-    if (too_large) planned = Error{Code::internal, kEtcdTooLarge};
     if (planned && plan.op && !plan.dry_run) {
       const std::string key = plan.op->key;
       if (plan.validation.with_hooks) admitted = std::make_unique<Plan>(plan);

@@ -37,6 +37,14 @@ struct Webhook final : registry::Admission, registry::AdmissionPlugin {
   Task<Result<std::vector<Value>>> convert(api::ResourcePtr, std::vector<Value> docs) override {
     co_return docs;
   }
+  bool needs_preparation(const registry::Registry::Write&,
+                         const registry::WriteContext& context) override {
+    return pauses_deletions && context.finishes_deletion;
+  }
+  Task<Result<void>> prepare(const registry::Registry::Write*, registry::WriteContext*) override {
+    co_await clock.sleep_for(1min);
+    co_return Result<void>();
+  }
   bool has_hooks(registry::Operation, const registry::Target&) override { return enabled || slow; }
   Task<Result<void>> mutate_async(const registry::AdmissionRequest*,
                                   registry::ReinvocationState*) override {
@@ -53,6 +61,7 @@ struct Webhook final : registry::Admission, registry::AdmissionPlugin {
   bool enabled = false;
   bool slow = false;  // enables it, and makes validation take a second
   int slow_calls = 0;
+  bool pauses_deletions = false;  // for a minute between their two steps
 };
 
 class Fixture {

@@ -231,9 +231,8 @@ TEST_CASE("race: writes far below a quota do not conflict") {
 }
 
 TEST_CASE("race: a pod can be read as terminating during the pause of its deletion") {
-  registry::Options options;
-  options.deletion_pause = 1min;
-  Server s(options);
+  Server s;
+  s.webhook.pauses_deletions = true;
   s.add_pod("a");
   const client::Ref pod = kPods.at("default", "a");
   s.start(Type::remove, pod, "{}");
