@@ -19,6 +19,10 @@ namespace skiff::api {
 
 struct Type;  // schema.hpp
 
+// The reason with which KindVersions::convert() interrupts a write for a result that takes time to
+// get. The functions below return that error unchanged; the caller repeats them once it is there.
+inline constexpr ErrorReason kConvertFirst{"ConvertFirst"};
+
 // The versions of a kind. Other managers may have used a different version than the current
 // request.
 class KindVersions {

@@ -72,7 +72,9 @@ class VersionConverter {
       if (!problems.empty()) out = Error{Code::internal, list_problems(problems)};
     }
     if (out) return std::move(*out);
-    failure_ = Error{Code::internal, std::string(step) + out.error().message};
+    failure_ = out.error().reason == kConvertFirst
+                   ? out.error()
+                   : Error{Code::internal, std::string(step) + out.error().message};
     return doc;
   }
 

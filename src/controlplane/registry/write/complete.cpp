@@ -22,7 +22,8 @@ Task<Result<Written>> continue_deletion(Core* core, const Target* target, const 
   context.recheck_access = nullptr;
   context.leadership = nullptr;
   context.finishes_deletion = true;
-  const bool is_delete = plan->operation == Operation::remove && !plan->admitted;
+  const bool is_delete =
+      plan->operation == Operation::remove && plan->attempt.admitted != Admitted::all;
   const Origin origin = is_delete ? Origin::removal : Origin::continuation;
   const auto deleted = co_await write_one(core, std::move(rest), std::move(context), origin);
   if (deleted) co_return co_await write_result(core, target, plan, deleted->item);
@@ -94,7 +95,7 @@ Task<Result<Written>> write_result(Core* core, const Target* target, const Plan*
     item = plan->render ? plan->render(*target, item) : served_item(served, item);
   }
   co_return Written{.item = std::move(item),
-                    .created = plan->created,
+                    .created = plan->operation == Operation::create,
                     .removed = plan->removed,
                     .returns_status = plan->removed && !delete_returns_object(served)};
 }

@@ -1,6 +1,7 @@
 #include "write/conversions.hpp"
 
 #include "core/errors.hpp"
+#include "skiff/api/apply.hpp"
 
 namespace skiff::registry {
 
@@ -12,8 +13,9 @@ Result<Value> Conversions::convert(const api::ResourcePtr& to, Value doc) {
     if (call.result && call.to.get() == to.get() && call.doc == doc) return *call.result;
   }
   if (calls_.size() == kMaxCalls) return errors::internal("managedFields names too many versions");
-  if (!is_pending()) calls_.push_back({to, std::move(doc), std::nullopt});
-  return errors::internal("the conversion webhook has not been called");
+  if (calls_.empty() || calls_.back().result) calls_.push_back({to, std::move(doc), std::nullopt});
+  return make_error(Code::canceled, api::kConvertFirst,
+                    "the conversion webhook has to be called first");
 }
 
 Task<void> Conversions::call_webhook(Admission* webhooks) {

@@ -1,6 +1,6 @@
 // Converts custom objects for the synchronous steps of a write, which must not occupy a worker
-// while a webhook is called. A step that needs the webhook fails. make_plan() then calls the
-// webhook and repeats the step, which finds the answer here.
+// while a webhook is called. A step that needs the webhook ends with api::kConvertFirst.
+// make_plan() then calls the webhook and repeats the step, which finds the answer here.
 #pragma once
 
 #include "storage/custom_versions.hpp"
@@ -9,11 +9,10 @@ namespace skiff::registry {
 
 class Conversions {
  public:
-  // Like convert_custom(), but also fails if it becomes pending. May be called on a worker.
+  // Like convert_custom(), but may end with api::kConvertFirst. May be called on a worker.
   Result<Value> convert(const api::ResourcePtr& to, Value doc);
 
-  bool is_pending() const { return !calls_.empty() && !calls_.back().result; }
-  // Call only if is_pending(). A failure becomes the result of convert().
+  // Call only after api::kConvertFirst. A failure becomes the result of convert().
   Task<void> call_webhook(Admission* webhooks);
 
  private:

@@ -169,7 +169,7 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
     tracked = api::track_fields(writer.write, live_document(*target.resource, plan, converted),
                                 managed_fields_before(plan), given, plan.document, &failure);
   }));
-  if (failure && plan.conversions.is_pending()) return *failure;
+  if (failure && failure->reason == api::kConvertFirst) return *failure;
   if (failure && !plan.dry_run) {
     log::warn(
         "registry", "failed to update managedFields; the write clears them",

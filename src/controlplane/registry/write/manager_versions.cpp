@@ -28,7 +28,7 @@ Result<Value> ManagerVersions::convert(const Value& doc, std::string_view api_ve
     return Error{Code::internal,
                  fmt::format("request to convert CR to an invalid group/version: {}", api_version)};
   }
-  if (converts_by_crd()) return plan_.conversions.convert(target_.resource.sibling(to), doc);
+  if (converts_by_crd()) return plan_.custom.conversions.convert(target_.resource.sibling(to), doc);
   const api::Resource* from = find(api::metav1::TypeMeta(doc).api_version());
   Value out = doc;
   if (from) to_stored(*from, out);

@@ -384,7 +384,7 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
     // Later updates copy the document, so it must stay well below their limit.
     if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
     const std::string_view managed_fields =
-        plan.was_too_large ? std::string_view() : managed_fields_after(plan);
+        plan.attempt.was_too_large ? std::string_view() : managed_fields_after(plan);
     op = put_op(call.resource, std::move(key), plan.document, managed_fields, expect, spec);
   }));
   SKIFF_CHECK(check_memory(call, op, plan));
@@ -487,7 +487,8 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
   request.context = &context;
   request.dependencies = &plan.dependencies;
   if (plan.operation != Operation::remove) request.object = &plan.document;
-  if (request.object && plan.is_object) request.managed_fields = &plan.managed_fields;
+  if (request.object && plan.content == Content::object)
+    request.managed_fields = &plan.managed_fields;
   if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
   if (plan.replaces && plan.operation != Operation::create) {
     const bool scale = write.target.subresource == "scale";
@@ -504,7 +505,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
 }
 
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
-  if (plan.admitted) return {};
+  if (plan.attempt.admitted == Admitted::all) return {};
   // A request for a token writes nothing, and has to be permitted all the same.
   const bool unchanged = !plan.op && plan.operation != Operation::create;
   plan.validation.only_hooks = unchanged || context.bootstrap;

@@ -23,19 +23,55 @@ struct Continuation {
   OnChange on_change = OnChange::proceed;
 };
 
-struct Plan {
-  std::size_t work_bytes = 0;  // size_of_work()
+// How much of admission an earlier step of the same request has passed.
+enum class Admitted : std::uint8_t { no, mutation, all };
+
+// What the write loop tells a plan.
+struct Attempt {
+  Admitted admitted = Admitted::no;
   // The store has refused an earlier attempt for its size, so this one leaves out what it can.
   bool was_too_large = false;
+};
 
-  bool admitted = false;  // the write continues one that has passed admission
-  bool mutated = false;   // the same, but only for mutating admission
-  // Only for a custom object.
-  ItemPtr stored;  // `replaces` as the store has it
-  Conversions conversions;
+// A plan passes through these in order.
+enum class Stage : std::uint8_t {
+  requested,
+  drafted,   // by draft(); mutating webhooks may change it
+  admitted,  // by finish() and admit(); validating webhooks may still refuse it
+  done,      // it can be committed
+};
+
+// What Plan::document is.
+enum class Content : std::uint8_t {
+  object,
+  scale,
+  // A Binding, Eviction or TokenRequest. As upstream, it is admitted before it is evaluated: a
+  // webhook may act on an eviction that the disruption budget refuses for now.
+  request,
+};
+
+// What decoding and defaulting remove from a request, but later steps depend on.
+struct AsSent {
+  bool has_no_labels = false;
+  bool has_empty_field = false;  // see Strategy::counts_empty_fields
+  // A create names a resourceVersion. As upstream, that is rejected after admission.
+  bool has_version = false;
+};
+
+// The part of a plan that only a custom object has.
+struct CustomObject {
   ItemPtr definition;  // its CRD
+  ItemPtr stored;      // Plan::replaces as the store has it
+  Conversions conversions;
+};
 
-  // From draft() on.
+struct Plan {
+  Attempt attempt;
+  Stage stage = Stage::requested;
+  std::size_t work_bytes = 0;  // size_of_work()
+  CustomObject custom;
+
+  // From Stage::drafted on.
 
   Operation operation = Operation::update;
   // The existing object in the version keys::hub(), or null on create.
@@ -44,30 +80,23 @@ struct Plan {
   // The requested object, decoded and defaulted, in that version; after finish(), the object
   // to commit.
   Value document;
+  Content content = Content::object;
+  AsSent as_sent;
   // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
   std::optional<std::string> managed_fields;
-  // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
-  // Binding.
-  bool is_object = true;
   // The second phase of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
-  // Set if the name was generated, so that another may be tried.
-  std::optional<std::string> name_suffix;
-  // The new object had no labels before defaulting.
-  bool unlabeled = false;
-  bool has_empty_field = false;  // see Strategy::counts_empty_fields
   bool dry_run = false;
-  // A create names a resourceVersion. As upstream, that is rejected after admission.
-  bool creates_with_version = false;
 
   // From finish() on.
 
+  // Set if the name was generated, so that another may be tried.
+  std::optional<std::string> name_suffix;
   // If empty, the write is a no-op and `response` is the response.
   std::optional<store::Op> op;
   ItemPtr response;  // if null, it is made from what `op` stores
   // How the committed item is shown (a Scale, a Status); null: as it is served.
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
-  bool created = false;
   bool removed = false;
   std::optional<Continuation> continuation;  // runs once `op` is committed
   ValidationProgress validation;
@@ -97,8 +126,8 @@ Result<void> admit(Core& core, const Write& write, const WriteContext& context, 
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
 
-// Before draft() for a custom object: sets plan->stored and plan->replaces if it exists. Releases
-// `lock` if it calls the conversion webhook.
+// Before draft() for a custom object: sets plan->custom.stored and plan->replaces if it exists.
+// Releases `lock` if it calls the conversion webhook.
 Task<Result<void>> read_custom(Core* core, const Target* target, Plan* plan,
                                KeyedMutex::Lock* lock);
 // After admit() for a custom object: converts plan.op to the storage version, and removes it if it

@@ -69,13 +69,11 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
     SKIFF_CHECK(set_defaults(call.resource, doc));
   drop_disabled_fields(call, doc, nullptr);
   if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
-  if (strategy.inherits_labels && plan.unlabeled) inherit_labels(doc);
+  if (strategy.inherits_labels && plan.as_sent.has_no_labels) inherit_labels(doc);
   SKIFF_CHECK(check_document(call, doc, nullptr));
 
   const auto& name = api::object_meta(doc).name();
-  SKIFF_CHECK(add_put(call, keys::of(call.resource, write.target.ns, name), 0, plan));
-  plan.created = true;
-  return {};
+  return add_put(call, keys::of(call.resource, write.target.ns, name), 0, plan);
 }
 
 }  // namespace
@@ -105,7 +103,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     return bad_request("an empty namespace may not be set during creation");
   }
   // A dry run may submit an object exactly as it was read, and so may an apply that recreates it.
-  plan.creates_with_version =
+  plan.as_sent.has_version =
       !context.dry_run && target.name.empty() &&
       parse_integer<std::uint64_t>(metadata.view().resource_version()).value_or(0) != 0;
   metadata.clear_resource_version();
@@ -115,7 +113,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   metadata.clear_creation_timestamp();
   metadata.clear_deletion_timestamp();
   metadata.clear_deletion_grace_period_seconds();
-  plan.unlabeled = metadata.view().labels().empty();
+  plan.as_sent.has_no_labels = metadata.view().labels().empty();
   SKIFF_CHECK(set_defaults(served, doc));
   // Server-side apply has already computed managedFields.
   if (!plan.managed_fields) {

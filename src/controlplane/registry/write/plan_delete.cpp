@@ -156,7 +156,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
     return {};
   }
   plan.removed = true;
-  if (graceful == Graceful::updated && !plan.was_too_large) {
+  if (graceful == Graceful::updated && !plan.attempt.was_too_large) {
     // Controllers expect to see every pod terminating before it is gone.
     plan.continuation = Continuation{.options = {.uid = metadata.uid()}};
     plan.continuation->options.grace_period_seconds = 0;

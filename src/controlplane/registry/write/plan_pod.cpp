@@ -180,7 +180,6 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   store::Op op = put_op(pods_resource(), *item, doc);
   SKIFF_CHECK(check_memory(call, op, plan));
   plan.op = std::move(op);
-  plan.created = true;
   plan.render = success_status;
   return {};
 }
@@ -189,7 +188,7 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
 Result<void> draft_request(Core& core, Write& write, const std::string& pod, Plan& plan) {
   SKIFF_TRY(plan.replaces, find_pod(core, write.target, pod));
   plan.operation = Operation::create;
-  plan.is_object = false;
+  plan.content = Content::request;
   plan.document = std::move(write.object);
   return {};
 }
@@ -251,7 +250,7 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Target pod_target = write.target;
   pod_target.subresource.clear();
   Call deletion{call.core, pod_target, pods_resource(), call.context, call.dependencies};
-  if (plan.dry_run || plan.was_too_large || doc == object_of(plan.replaces)->root()) {
+  if (plan.dry_run || plan.attempt.was_too_large || doc == object_of(plan.replaces)->root()) {
     SKIFF_CHECK(finish_deletion(deletion, std::move(doc), options, plan));
   } else {
     // Watchers see the condition before the deletion, which then applies to this very pod.
@@ -261,7 +260,6 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
     plan.continuation->options.uid = api::object_meta(doc).uid();
   }
   plan.document = std::move(eviction);
-  plan.created = true;
   plan.render = success_status;
   if (plan.response) plan.response = success_status(write.target, plan.replaces);
   return {};

@@ -200,7 +200,6 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   out.status().set_token(issued.token).set_expiration_timestamp(format_time(issued.expires));
   api::add_null_fields(response);
   plan.response = make_item(account->key, api::to_json(response), 0, 0);
-  plan.created = true;
   return {};
 }
 
@@ -213,7 +212,7 @@ Result<void> draft_token(Core& core, Write& write, const WriteContext& context, 
     return Error{Code::not_found, "the server could not find the requested resource"};
   }
   plan.operation = Operation::create;
-  plan.is_object = false;
+  plan.content = Content::request;
   plan.document = std::move(write.object);
   plan.finish = finish_token;
   if (!TokenRequest(plan.document).spec().has_expiration_seconds())

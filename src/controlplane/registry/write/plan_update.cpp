@@ -139,7 +139,7 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
   update_generation(call.resource, doc, old);
-  if (plan.has_empty_field)
+  if (plan.as_sent.has_empty_field)
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (respond_if_unchanged(call, old, plan)) {
@@ -281,7 +281,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   const Value& old = plan.decoded->root();
   SKIFF_CHECK(check_update_preconditions(served, doc, old));
   if (target.subresource == "scale") {
-    plan.is_object = false;
+    plan.content = Content::scale;
     plan.finish = finish_scale;
     return plan.managed_fields ? Result<void>() : track_scale(target, context, plan);
   }
@@ -323,7 +323,7 @@ bool is_builtin_status(const Target& target) {
 Result<void> decode_replacement(const Target& target, const api::Type& type,
                                 const WriteContext& context, const Write* patch, Plan& plan) {
   Value& doc = plan.document;
-  plan.has_empty_field =
+  plan.as_sent.has_empty_field =
       strategy_of(*target.resource).counts_empty_fields && has_empty_field(type, doc);
   if (!is_builtin_status(target)) return decode_document(target, type, doc, context, patch);
   const Value& spec = plan.decoded->root()["spec"];

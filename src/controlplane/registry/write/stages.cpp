@@ -1,4 +1,5 @@
 // make_plan(): the stages of planning, and the webhook calls between them.
+#include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/controlplane/registry/tenant.hpp"
@@ -33,7 +34,7 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
   const AdmissionRequest request = admission_request(*write, *context, *plan);
   std::function<Result<void>()> reinvoke;
   Call call{*core, write->target, *request.resource, *context, plan->dependencies};
-  if (request.object && plan->is_object && call.target.subresource.empty()) {
+  if (request.object && plan->content == Content::object && call.target.subresource.empty()) {
     // So a container that a webhook adds gets its token and its default limits too.
     reinvoke = [&] { return run_mutating_plugins(call, plan->document, request.old); };
   }
@@ -71,15 +72,9 @@ Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
     return Error{Code::not_found, "the server could not find the requested resource"};
   }
   plan.dependencies.guards.push_back({store::Range::key(crd->key), crd->modified});
-  plan.definition = crd;
+  plan.custom.definition = crd;
   target.resource = std::move(served);
   return {};
-}
-
-// As upstream, a Binding, Eviction or TokenRequest is admitted before it is evaluated: a webhook
-// may act on an eviction that the disruption budget refuses for now.
-bool is_evaluated_last(const Plan& plan) {
-  return plan.operation == Operation::create && !plan.is_object;
 }
 
 // Finishes an admitted Binding, Eviction or TokenRequest for the newest version of its object.
@@ -104,7 +99,7 @@ bool is_same_definition(const ItemPtr& a, const ItemPtr& b) {
 Result<bool> renew(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Dependencies earlier = std::exchange(plan.dependencies, {});
   const auto current = core.store.get(plan.op->key);
-  if (is_evaluated_last(plan)) {
+  if (plan.content == Content::request) {
     if (!current || (*current)->created != plan.replaces->created) return false;
     plan.op.reset();
     plan.removed = false;
@@ -115,9 +110,9 @@ Result<bool> renew(Core& core, Write& write, const WriteContext& context, Plan& 
   if (plan.op->expect != (current ? (*current)->modified : 0)) return false;
   Target& target = write.target;
   if (target.resource->namespaced) target.ns = keys::namespace_of(plan.op->key);
-  if (const ItemPtr definition = plan.definition) {
+  if (const ItemPtr definition = plan.custom.definition) {
     SKIFF_CHECK(use_current_definition(core, target, plan));
-    if (!is_same_definition(definition, plan.definition)) return false;
+    if (!is_same_definition(definition, plan.custom.definition)) return false;
   }
   if (!core.services.take_again(earlier, plan.dependencies)) return false;
   if (!plan.validation.only_hooks)
@@ -125,7 +120,7 @@ Result<bool> renew(Core& core, Write& write, const WriteContext& context, Plan& 
   return true;
 }
 
-// Like draft(), but can be repeated if it fails for a pending conversion.
+// Like draft(), but can be repeated if it ends with api::kConvertFirst.
 Result<void> draft_repeatably(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   if (!converts_by_webhook(*write.target.resource)) return draft(core, write, context, plan);
   Value request = write.object;
@@ -133,7 +128,7 @@ Result<void> draft_repeatably(Core& core, Write& write, const WriteContext& cont
   WriteContext attempt = context;
   attempt.warnings = &warnings;
   Result<void> drafted = draft(core, write, attempt, plan);
-  if (plan.conversions.is_pending()) {
+  if (drafted.error().reason == api::kConvertFirst) {
     write.object = std::move(request);
   } else {
     for (std::string& warning : warnings) context.warn(std::move(warning));
@@ -150,32 +145,40 @@ Result<void> finish_or_forbid(Core& core, const Write& write, const WriteContext
   return finished;
 }
 
-enum class Stage : std::uint8_t { requested, drafted, admitted, done };
+// What a plan has to wait for before it can advance.
+enum class Awaits : std::uint8_t { nothing, conversion, mutating_hooks, validating_hooks };
 
-// Runs the stages after `stage` until the plan is done, or until admission has to suspend. A
-// stage that fails for a pending conversion runs again in the next call.
-Result<void> advance_plan(Core& core, Write& write, const WriteContext& context, Plan& plan,
-                          Stage& stage) {
-  if (stage == Stage::requested) {
+Result<Awaits> run_stages(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  if (plan.stage == Stage::requested) {
     SKIFF_CHECK(draft_repeatably(core, write, context, plan));
-    stage = Stage::drafted;
-    if (plan.validation.with_hooks && !plan.mutated) return {};
+    plan.stage = Stage::drafted;
+    if (plan.validation.with_hooks && plan.attempt.admitted == Admitted::no)
+      return Awaits::mutating_hooks;
   }
-  if (stage == Stage::drafted) {
-    if (!is_evaluated_last(plan)) SKIFF_CHECK(finish_or_forbid(core, write, context, plan));
+  if (plan.stage == Stage::drafted) {
+    if (plan.content != Content::request) SKIFF_CHECK(finish_or_forbid(core, write, context, plan));
     SKIFF_CHECK(admit(core, write, context, plan));
-    stage = Stage::admitted;
-    if (plan.validation.suspended) return {};
+    plan.stage = Stage::admitted;
+    if (plan.validation.suspended) return Awaits::validating_hooks;
   }
-  if (plan.creates_with_version) {
+  if (plan.as_sent.has_version) {
     return Error{Code::internal, "resourceVersion should not be set on objects to be created"};
   }
   if (write.target.resource->custom) {
     SKIFF_CHECK(to_storage(write.target, plan));
     SKIFF_CHECK(fit_etcd_limit(core, write, plan));
   }
-  stage = Stage::done;
-  return is_evaluated_last(plan) ? evaluate(core, write, context, plan) : Result<void>();
+  if (plan.content == Content::request) SKIFF_CHECK(evaluate(core, write, context, plan));
+  plan.stage = Stage::done;
+  return Awaits::nothing;
+}
+
+// Advances the plan until it is done, or needs a webhook. After a conversion, the stage that asked
+// for it runs again.
+Result<Awaits> advance_plan(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  Result<Awaits> awaits = run_stages(core, write, context, plan);
+  if (awaits.error().reason == api::kConvertFirst) return Awaits::conversion;
+  return awaits;
 }
 
 }  // namespace
@@ -207,14 +210,15 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
                              KeyedMutex::Lock* lock) {
   const std::vector<std::string> keys = keys_to_lock(*core, *write);
   if (!keys.empty()) *lock = co_await core->locks.lock_all(keys);
-  if (plan->op) {
+  if (plan->stage == Stage::done) {
     SKIFF_CO_TRY(const bool renewed, renew(*core, *write, *context, *plan));
     if (renewed) co_return Result<void>();
-    *plan = Plan{.was_too_large = plan->was_too_large, .mutated = plan->mutated};
+    *plan = Plan{.attempt = plan->attempt};
   }
   Target& target = write->target;
   if (target.resource->custom) SKIFF_CO_CHECK(use_current_definition(*core, target, *plan));
-  plan->validation.with_hooks = !plan->admitted && !is_definition_cleanup(*write, *context) &&
+  plan->validation.with_hooks = plan->attempt.admitted != Admitted::all &&
+                                !is_definition_cleanup(*write, *context) &&
                                 needs_external_admission(*core, *write);
   if (target.resource->custom && write->type != Write::Type::create) {
     SKIFF_CO_CHECK(co_await read_custom(core, &target, plan, lock));
@@ -224,30 +228,33 @@ Task<Result<void>> make_plan(Core* core, Write* write, const WriteContext* conte
   const bool uses_schema =
       (target.resource->custom || target.resource->group == "resource.k8s.io") &&
       write->type != Write::Type::remove;
-  Stage stage = Stage::requested;
-  const auto advance = [&] { return advance_plan(*core, *write, *context, *plan, stage); };
+  Awaits awaits = Awaits::nothing;
+  const auto advance = [&]() -> Result<void> {
+    SKIFF_TRY(awaits, advance_plan(*core, *write, *context, *plan));
+    return {};
+  };
   for (;;) {
     if (!keys.empty() && !*lock) *lock = co_await core->locks.lock_all(keys);
     // A webhook may have enlarged the document. After admission, only to_storage() uses a worker.
     const bool large = std::max(plan->work_bytes, plan->document.footprint()) >= kLargeWriteBytes;
     const bool converts = changes_version(*target.resource, *plan);
-    Result<void> advanced;
-    if ((stage != Stage::admitted || converts) && (large || uses_schema)) {
+    if ((plan->stage != Stage::admitted || converts) && (large || uses_schema)) {
       auto tenant = context->user ? tenant_of(context->user->name) : "";
       const auto placement = large ? StepPlacement::worker : StepPlacement::loop_first;
-      advanced = co_await run_offloading(std::move(tenant), advance, placement);
+      SKIFF_CO_CHECK(co_await run_offloading(std::move(tenant), advance, placement));
     } else {
-      advanced = advance();
+      SKIFF_CO_CHECK(advance());
     }
-    if (stage == Stage::done || (!advanced && !plan->conversions.is_pending())) co_return advanced;
+    if (awaits == Awaits::nothing) co_return Result<void>();
     // A webhook may write to the same object. The commit detects that.
     lock->reset();
-    if (!advanced) {
-      co_await plan->conversions.call_webhook(core->admission);
-      continue;
+    if (awaits == Awaits::conversion) {
+      co_await plan->custom.conversions.call_webhook(core->admission);
+    } else if (awaits == Awaits::mutating_hooks) {
+      SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
+    } else {
+      SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
     }
-    const auto call_hooks = stage == Stage::drafted ? run_mutating_admission : resume_validation;
-    SKIFF_CO_CHECK(co_await call_hooks(core, write, context, plan));
   }
 }
 

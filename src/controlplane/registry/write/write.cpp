@@ -1,4 +1,23 @@
-// The write loop, write_one(), which is the only place that commits a request.
+// The write loop, write_one(), which is the only place that commits a request. Its rule: plan a
+// transaction from the local copy of the store, commit it on the condition that nothing it has read
+// has changed, and otherwise plan again. Every write of every kind goes through these steps:
+//
+// 1. Prepare: admission plugins load or create what the write depends on.
+// 2. Plan, in make_plan() (stages.cpp), with the object's key locked unless a webhook is called:
+//    a. Draft: patch, decode, default, track managed fields, run the mutating plugins.
+//    b. Mutating policies and webhooks.
+//    c. Finish: run the kind's Strategy, validate, encode, and check that memory permits the write.
+//    d. Validating plugins, policies and webhooks.
+//    e. Convert a custom object to its storage version.
+// 3. Commit the object and its Dependencies. After a conflict, go back to step 1; a plan that
+//    webhooks have admitted is kept if its object is unchanged.
+//    An error, a dry run or a write that changes nothing is not committed, so the store does not
+//    check it. It is answered only from a copy that a read barrier has shown to be current.
+// 4. Complete (complete.cpp): make the further writes that upstream's watchers would see, such as
+//    the removal of a pod that was just marked, and convert the result to the requested version.
+//
+// What differs between kinds belongs to their Strategy, not here. Over HTTP, authentication and
+// authorization come first (apiserver/filters/chain.cpp).
 #include "write/write.hpp"
 
 #include "core/errors.hpp"
@@ -67,7 +86,7 @@ Error to_api_error(const Core& core, const api::Resource& served, const Plan& pl
 bool should_plan_again(const Write& write, const Plan& plan, const Error& error) {
   // As upstream, only an apply needs its managedFields to fit.
   if (error.code == Code::too_large)
-    return !plan.was_too_large && write.patch_type != api::PatchType::apply;
+    return !plan.attempt.was_too_large && write.patch_type != api::PatchType::apply;
   if (error.code != Code::already_exists) return store::is_rejection(error);
   return plan.name_suffix || write.type != Write::Type::create;
 }
@@ -80,11 +99,16 @@ bool needs_barrier_first(const Write& write, const WriteContext& context) {
          subresource == "eviction";
 }
 
+Admitted admitted_by(Origin origin) {
+  if (origin == Origin::continuation) return Admitted::all;
+  return origin == Origin::removal ? Admitted::mutation : Admitted::no;
+}
+
 // What the attempts of one write have established.
 struct WriteProgress {
   // The local copy has every write that was acknowledged before this one began.
   bool current = false;
-  bool too_large = false;  // see Plan::was_too_large
+  Attempt next;
   std::vector<const AdmissionPlugin*> prepared;
 };
 
@@ -169,7 +193,8 @@ Result<void> check_quorum(const Core& core) {
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, Origin origin) {
   SKIFF_CO_CHECK(check_quorum(*core));
   const WriteRequest request(write);
-  WriteProgress progress{.current = !core->store.may_lag() || origin == Origin::current_batch};
+  WriteProgress progress{.current = !core->store.may_lag() || origin == Origin::current_batch,
+                         .next = {.admitted = admitted_by(origin)}};
   // Webhooks are called only once, so what selects them and what they see must be current.
   if (needs_barrier_first(write, context) ||
       (!progress.current && origin == Origin::request && needs_external_admission(*core, write)))
@@ -182,9 +207,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
     const Revision planned_at = core->store.revision();
     KeyedMutex::Lock lock;
     Plan plan = admitted ? std::move(*std::exchange(admitted, nullptr)) : Plan();
-    plan.admitted = origin == Origin::continuation;
-    plan.mutated = origin == Origin::removal;
-    plan.was_too_large = progress.too_large;
+    plan.attempt = progress.next;
     Result<void> planned;
     try {
       planned = co_await make_plan(core, &write, &context, &plan, &lock);
@@ -207,7 +230,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context, O
         co_return to_api_error(*core, *write.target.resource, plan, key, committed.error());
       }
       if (committed.error().code == Code::too_large) {
-        progress.too_large = true;
+        progress.next.was_too_large = true;
         admitted.reset();
       } else {
         progress.current = true;  // the store reports a conflict only when its cause is visible
