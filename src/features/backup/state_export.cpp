@@ -1,6 +1,7 @@
 #include "state_export.hpp"
 
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/read_limit.hpp"
 
@@ -25,7 +26,7 @@ std::size_t max_held_bytes() { return MemoryMonitor::limit() / 32; }
 
 // Keeps only as many objects as a slow client may hold in memory. The rest are read again.
 Task<Result<store::Page>> read_page(store::Store* store, store::Range range, store::Revision at) {
-  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
+  if (memory_pressure() >= Pressure::critical) co_return low_memory_error();
   SKIFF_CO_TRY(store::Page page,
                co_await store->range_at(range, store::log_read_limit(kPageItems), at));
   std::size_t kept = 0;

@@ -6,7 +6,7 @@
 #include "change_log.hpp"
 #include "history_reads.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -151,7 +151,7 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
   SKIFF_CO_TRY(options.after, query_number(q, "after", 0));
   SKIFF_CO_TRY(options.until, query_number(q, "until", 0));
   const auto lock = co_await read_mutex->lock();
-  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
+  if (memory_pressure() >= Pressure::critical) co_return low_memory_error();
   SKIFF_CO_TRY(const Revision oldest_visible, co_await call->visible_after());
   options.after = std::max(options.after, oldest_visible);
   SKIFF_CO_TRY(ChangeLog found, co_await read_change_log(registry, target, options));

@@ -2,7 +2,7 @@
 
 #include "component.hpp"
 #include "fiber.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/strand.hpp"
@@ -163,8 +163,9 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   const std::size_t limit = MemoryMonitor::limit();
   const std::size_t max_bytes =
       output == StepOutput::document ? std::min(limit / 16, kMaxDocumentBytes) : limit / 4;
-  // A request has several steps, and an eighth is left to the other components.
-  const std::size_t spare = std::max(MemoryMonitor::available(), limit / 8) - limit / 8;
+  // A request has several steps, and the reserve is left to the other components.
+  const std::size_t reserve = memory_left_at(Pressure::critical);
+  const std::size_t spare = std::max(MemoryMonitor::available(), reserve) - reserve;
   const std::size_t bytes = std::min(max_bytes, std::max(spare / 3, kMinStepBytes));
   // An unused server has less than the whole limit available, too.
   const bool low_on_memory = bytes < max_bytes && spare < limit / 2;

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/heap.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/linux/huge_pages.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -49,7 +49,8 @@ Task<void> use_huge_pages(Env env) {
     const bool large = heap.size() >= kLargeHeapBytes;
     ::getrusage(RUSAGE_THREAD, &usage);
     // Only page faults add small pages. Compacting memory for huge pages adds to memory pressure.
-    if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults && !MemoryMonitor::is_low()) {
+    if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults &&
+        memory_pressure() < Pressure::high) {
       before = usage;
       co_await env.blocking->run([heap] { sys::collapse_resident_pages(heap); });
     }

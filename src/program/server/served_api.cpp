@@ -4,7 +4,7 @@
 
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/program/agent/problems.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/daemon/zpages.hpp"
@@ -20,13 +20,14 @@ namespace {
 
 using membership::TunnelServer;
 
-// Warns before MemoryMonitor::is_low(). Its resident size does not show what the store reserves.
+// Warns before objects are refused. The process's resident size does not show what the store
+// reserves.
 void append_low_memory(const std::string& server, cmdutil::StatusWarnings& warnings) {
-  const std::size_t limit = MemoryMonitor::limit(), available = MemoryMonitor::available();
-  if (available >= limit / 3) return;
+  if (memory_pressure() < Pressure::elevated) return;
   warnings.push_back(
       {fmt::format("server {} has {} of {} MiB of memory left, and refuses new objects below {}",
-                   server, available >> 20U, limit >> 20U, limit / 4 >> 20U),
+                   server, MemoryMonitor::available() >> 20U, MemoryMonitor::limit() >> 20U,
+                   memory_left_at(Pressure::high) >> 20U),
        "delete objects, such as finished Jobs, or give the server more memory"});
 }
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "mvcc_store.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
@@ -80,7 +80,8 @@ Result<void> MvccStore::replace(Recovered at, const StateSource& state) {
   SKIFF_CHECK(state([this](Record record) {
     const ItemPtr item = record.item;
     load_record(std::move(record));
-    if (MemoryMonitor::is_low()) pager_.loaded(*item);  // only then, because it blocks the loop
+    if (memory_pressure() >= Pressure::high)
+      pager_.loaded(*item);  // only then, because it blocks the loop
   }));
   revision_ = std::max<Revision>(at.revision, 1);
   last_assigned_ = std::max(last_assigned_, revision_);

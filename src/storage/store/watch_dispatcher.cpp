@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/owner_check.hpp"
 
 namespace skiff::store {
@@ -15,7 +15,8 @@ constexpr std::size_t kCatchUpStep = 4096;
 bool exceeds_memory_limit(const Watcher& watcher) {
   constexpr std::size_t kAlwaysAllowed = 1U << 20U;
   return watcher.pending_bytes > kAlwaysAllowed &&
-         (watcher.pending_bytes > MemoryMonitor::limit() / 32 || MemoryMonitor::is_low());
+         (watcher.pending_bytes > MemoryMonitor::limit() / 32 ||
+          memory_pressure() >= Pressure::high);
 }
 
 bool has_attribute(const Attributes& attributes,

@@ -1,5 +1,6 @@
 // How much memory the process may use and has left.
-// All sizes are in bytes. See docs/decisions/0026-memory-and-offloading.md.
+// All sizes are in bytes. memory_policy.hpp says what follows from them; see also
+// docs/decisions/0026-memory-and-offloading.md.
 #pragma once
 
 #include <sys/types.h>
@@ -28,8 +29,6 @@ class MemoryMonitor {
 
   static std::size_t limit();
   static std::size_t available();
-  // Whether less than a quarter is available. Stored data must not grow then.
-  static bool is_low() { return available() < limit() / 4; }
   // Counts memory as used that the store has released, but may need again at any time.
   static void set_reserved(std::size_t bytes);
 

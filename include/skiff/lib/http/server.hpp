@@ -98,7 +98,7 @@ class Handler {
 class MemoryBudget;
 std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes);
 
-// While MemoryMonitor::is_low(), an authenticated client has this long to read a large response.
+// From Pressure::high on, an authenticated client has this long to read a large response.
 inline constexpr Duration kMaxReadTimeWhileLow = 10s;
 
 struct Limits {

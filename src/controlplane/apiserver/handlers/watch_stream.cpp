@@ -10,7 +10,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/base/seconds.hpp"
@@ -291,7 +291,7 @@ class WatchSession {
         // The rest may keep deleted objects in memory.
         if (!first_part_sent) first_part_sent = clock_.now();
         if (clock_.now() - *first_part_sent > http::kMaxReadTimeWhileLow &&
-            MemoryMonitor::is_low()) {
+            memory_pressure() >= Pressure::high) {
           const Error slow{Code::expired, "the watch is read too slowly while memory is low"};
           co_await write(error_event(response_format_.form, slow));
           co_return;

@@ -1,7 +1,7 @@
 #include "request/tenant_requests.hpp"
 
 #include "skiff/controlplane/registry/tenant.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -23,7 +23,7 @@ Result<void> check_room(TenantRequests::Kind kind, std::size_t in_progress) {
                  "failed to open a stream: this user has too many log, exec, attach, port-forward "
                  "and proxied requests for the server's memory; close some"};
   }
-  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) return low_memory_error();
+  if (memory_pressure() >= Pressure::critical) return low_memory_error();
   return {};
 }
 

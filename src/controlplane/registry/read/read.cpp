@@ -11,7 +11,7 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/architecture.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/read_limit.hpp"
 #include "storage/conversion.hpp"
@@ -351,7 +351,7 @@ Task<Result<bool>> convert_page(const Core* core, ListState* r) {
 bool shorten_pages_if_low(ListState& r) {
   // The memory budget of connections counts no more of a response than twice this.
   constexpr std::size_t kMaxBytesWhileLow = 2U << 20U;
-  const bool is_low = MemoryMonitor::is_low();
+  const bool is_low = memory_pressure() >= Pressure::high;
   if (is_low) r.max_bytes = std::min(r.max_bytes, kMaxBytesWhileLow);
   return is_low;
 }
@@ -404,7 +404,8 @@ Task<Result<bool>> collect_at_revision(const Core* core, ListState* r) {
     }
     if (r->limit != 0 && bytes > r->max_bytes) co_return page.more;
     // Unlike current objects, these do not share the store's memory.
-    if (is_in_log && bytes > r->max_bytes && MemoryMonitor::is_low()) co_return low_memory_error();
+    if (is_in_log && bytes > r->max_bytes && memory_pressure() >= Pressure::high)
+      co_return low_memory_error();
     if (!page.more || page.items.empty()) co_return false;
   }
 }

@@ -5,7 +5,7 @@
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/step_limit.hpp"
@@ -88,7 +88,7 @@ Task<Result<void>> convert_in_one_review(ConversionContext context, api::Resourc
 // Converted objects do not share the store's memory, but the memory budget of connections counts
 // only 4 MiB of a list.
 bool are_too_many_copies(std::size_t bytes) {
-  return bytes > (4U << 20U) && MemoryMonitor::is_low();
+  return bytes > (4U << 20U) && memory_pressure() >= Pressure::high;
 }
 
 }  // namespace

@@ -16,7 +16,7 @@
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/budget.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -202,7 +202,7 @@ bool may_update_in_low_memory(const Call& call, const Plan& plan, std::size_t be
   constexpr std::size_t kMaxSlackBytes = 64;  // such as from "true" to "false"
   if (after > std::max(kSmallBytes, before + kMaxGrowthBytes)) return false;
   const api::Resource& r = call.resource;
-  if (!r.namespaced || MemoryMonitor::available() > MemoryMonitor::limit() / 16 * 3) return true;
+  if (!r.namespaced || memory_pressure() < Pressure::severe) return true;
   // Small changes add up, and a new spec of the same size can cost the controllers far more. So
   // before it uses up the reserve, a large namespace gets only what ends or keeps running things.
   const bool in_process = !call.context.authorize_revision;
@@ -226,7 +226,7 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   if (plan.replaces && may_update_in_low_memory(call, plan, plan.replaces->value.size(), size))
     return true;
   const api::Resource& r = call.resource;
-  const bool has_reserve = MemoryMonitor::available() > MemoryMonitor::limit() / 8;
+  const bool has_reserve = memory_pressure() < Pressure::critical;
   if (has_reserve && r.namespaced && is_small_namespace(call.core, call.target.ns, size))
     return true;
   const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
@@ -370,7 +370,7 @@ store::Op put_op(const api::Resource& resource, const store::Item& item, const V
 }
 
 Result<void> check_memory(Call& call, const store::Op& op, const Plan& plan) {
-  if (!MemoryMonitor::is_low() || allowed_in_low_memory(call, op, plan)) return {};
+  if (memory_pressure() < Pressure::high || allowed_in_low_memory(call, op, plan)) return {};
   call.core.expiry.report_low_memory();
   return low_memory_error();
 }

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::http {
 namespace {
@@ -77,7 +77,7 @@ void MemoryBudget::shed_connections(TimePoint now) {
 void MemoryBudget::evict_slow_readers(TimePoint now) {
   if (now >= last_slow_search_ && now < last_slow_search_ + 1s) return;
   last_slow_search_ = now;
-  if (!MemoryMonitor::is_low()) return;
+  if (memory_pressure() < Pressure::high) return;
   for (auto next = accounts_.begin(); next != accounts_.end();) {
     MemoryAccount& account = **next++;
     if (account.retaining_since_ && now - *account.retaining_since_ >= kMaxReadTimeWhileLow)
@@ -193,7 +193,7 @@ std::optional<Rejection> MemoryAccount::check(const Request& request,
   bool refused = evicted_;
   if (is_authenticated()) {
     const bool large = request_memory(request) >= kLargeBytes;
-    const bool exhausted = MemoryMonitor::available() < MemoryMonitor::limit() / 16;
+    const bool exhausted = memory_pressure() >= Pressure::exhausted;
     // Eviction keeps open connections within twice the limit, so others always have room.
     const std::size_t max = (large ? 1 : 3) * limit + (exceeds_share() ? 0 : 2 * limit);
     refused = refused || used > max || (large && exhausted);

@@ -7,6 +7,7 @@
 #include <csignal>
 #include <vector>
 
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::memory_test {
@@ -42,6 +43,20 @@ TEST_CASE("memory: a helper process counts as used while it is registered and ru
   siginfo_t ended{};
   REQUIRE(::waitid(P_PID, static_cast<id_t>(child), &ended, WEXITED | WNOWAIT) == 0);
   CHECK(available() > halfway);
+}
+
+TEST_CASE("memory: the pressure rises through each level as memory is reserved") {
+  constexpr std::size_t kLimit = std::size_t{3} << 30U;
+  const auto pressure_with = [](std::size_t reserved) {
+    const MemoryMonitor monitor([] { return kLimit; });
+    MemoryMonitor::set_reserved(reserved);
+    while (MemoryMonitor::available() > kLimit - reserved) ::usleep(1000);  // the next sample
+    return memory_pressure();
+  };
+  CHECK(pressure_with(0) == Pressure::normal);
+  // The test itself uses far less than the 192 MiB between two levels.
+  for (const PressureLevel& level : kPressureLevels)
+    CHECK(pressure_with(kLimit / level.denominator * level.numerator + 1) == level.pressure);
 }
 
 }  // namespace

@@ -4,7 +4,7 @@
 
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
 namespace skiff::offload_test {
@@ -103,7 +103,7 @@ TEST_CASE("offload: a step fails if it keeps more memory than its share") {
 TEST_CASE("offload: while memory is short, a large step fails with a retryable error") {
   const std::vector<char> used(24U << 20U, 1);
   MemoryMonitor monitor([&] { return used.size(); });
-  CHECK(MemoryMonitor::is_low());
+  CHECK(memory_pressure() >= Pressure::high);
   CHECK(offload([] { StepLimit::charge(1000); }).has_value());
   const auto large = [] { StepLimit::charge(1U << 20U); };
   CHECK(offload(large).error().code == Code::too_many_requests);
