@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "history_floors.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/history_fork.hpp"
@@ -117,8 +118,21 @@ void MvccStore::load_record(Record record) {
 
 void MvccStore::account_for(const Record& record, const Item* previous) {
   pager_.replace(previous, record);
-  if (previous != nullptr) live_bytes_ -= History::size_of(*previous);
-  if (!record.erase) live_bytes_ += History::size_of(*record.item);
+  const std::size_t before = previous != nullptr ? History::size_of(*previous) : 0;
+  const std::size_t after = record.erase ? 0 : History::size_of(*record.item);
+  live_bytes_ = live_bytes_ - before + after;
+  const std::string_view ns = namespace_in_key(record.item->key);
+  if (ns.empty()) return;
+  auto account = namespace_bytes_.find(ns);
+  if (account == namespace_bytes_.end()) account = namespace_bytes_.emplace(ns, 0).first;
+  account->second = account->second - before + after;
+  if (account->second == 0) namespace_bytes_.erase(account);
+}
+
+std::size_t MvccStore::bytes_in_namespace(std::string_view ns) const {
+  check_owner(env_.executor);
+  const auto account = namespace_bytes_.find(ns);
+  return account != namespace_bytes_.end() ? account->second : 0;
 }
 
 Error MvccStore::too_old_error(Revision at, Revision oldest) const {

@@ -70,6 +70,7 @@ class MvccStore final : public Store {
     check_owner(env_.executor);
     return window_;
   }
+  std::size_t bytes_in_namespace(std::string_view ns) const override;
   Task<Result<ItemPtr>> get_at(std::string key, Revision at) override;
   Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) override;
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
@@ -220,6 +221,7 @@ class MvccStore final : public Store {
   Revision resumable_ = 0;      // no watch may resume from before it
   Revision last_assigned_ = 1;  // to an accepted Op; at least `revision_`
   std::size_t live_bytes_ = 0;
+  std::map<std::string, std::size_t, std::less<>> namespace_bytes_;  // parts of that; none is 0
   std::optional<Error> append_error_;
   std::uint64_t reported_events_ = 0;
   std::uint64_t reported_expired_ = 0;

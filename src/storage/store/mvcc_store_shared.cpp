@@ -76,6 +76,7 @@ Result<void> MvccStore::replace(Recovered at, const StateSource& state) {
   history_ = History();
   index_ = Index();
   live_bytes_ = 0;
+  namespace_bytes_.clear();
   revision_times_.clear();
   SKIFF_CHECK(state([this](Record record) {
     const ItemPtr item = record.item;

@@ -87,7 +87,10 @@ class Leadership {
 using LeadershipPtr = std::shared_ptr<const Leadership>;
 
 struct WriteContext {
+  enum class Source : std::uint8_t { process, network };
+
   UserPtr user;  // may be null
+  Source source = Source::process;
   // The field manager, or "" if unknown. The store records it with the user.
   std::string manager;
   // If set, the write fails with unavailable unless this leadership is held when it is committed.

@@ -10,7 +10,8 @@
 
 namespace skiff {
 
-// How much of the limit the process uses. What a level does, the higher ones do too.
+// How much of the limit the process uses. registry/write/memory_admission.cpp says whom a write
+// serves. What a level does, the higher ones do too.
 enum class Pressure : std::uint8_t { normal, elevated, high, severe, critical, exhausted };
 
 struct PressureLevel {
@@ -30,7 +31,7 @@ inline constexpr auto kPressureLevels = std::to_array<PressureLevel>({
     // A namespace that is not small accepts only the updates that keep its workloads running or end
     // them.
     {Pressure::severe, 13, 16},
-    // Small namespaces are treated like the others. A user gets status 429 beyond 64 streams, 64
+    // Small namespaces accept no new objects either. A user gets status 429 beyond 64 streams, 64
     // watches or 16 other requests; nodes and the control plane are exempt. The history and state
     // exports get status 429, and so do requests with a step that needs more than 512 KiB.
     {Pressure::critical, 7, 8},

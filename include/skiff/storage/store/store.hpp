@@ -122,6 +122,9 @@ class Store {
   virtual Task<std::vector<std::string>> history_losers() = 0;
   // Oldest revision in memory: get, range and watch read from here on. Never below compacted().
   virtual Revision window() const = 0;
+  // The size of the newest versions of all keys "/GROUP/RESOURCE/NS/NAME", paged out or not. It is
+  // kept up to date, so the call reads none of them.
+  virtual std::size_t bytes_in_namespace(std::string_view ns) const = 0;
 
   // Newest version, or the one at revision `at`. not_found; expired when `at` is older than
   // window(); bad_request when in the future.

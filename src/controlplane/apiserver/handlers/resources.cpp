@@ -200,6 +200,7 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
 Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
   registry::WriteContext w;
   w.user = c.user;
+  w.source = registry::WriteContext::Source::network;
   w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
   if (c.audit) c.audit->attach(w);

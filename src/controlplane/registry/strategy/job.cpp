@@ -142,9 +142,9 @@ void validate_job(Call& call, const Value& doc, const Value* old, api::FieldErro
   if (!old || Job(*old).spec().manual_selector()) check_generated_selector(Job(doc), errors);
   if (!old) return;
   // The built-in controller is exempt: a rejected write, as after the clock was set back, would
-  // leave its Job unfinished. Only requests over HTTP have authorize_revision.
+  // leave its Job unfinished.
   const bool built_in = call.context.user && call.context.user->name == kJobController &&
-                        !call.context.authorize_revision;
+                        call.context.source == WriteContext::Source::process;
   if (call.target.subresource == "status" && !built_in)
     check_status_change(Job(doc), Job(*old), errors);
 }

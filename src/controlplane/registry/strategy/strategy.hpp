@@ -66,6 +66,9 @@ struct Strategy {
   // Adds a finalizer. The first DELETE of an object then only runs this and sets its
   // deletionTimestamp, whatever the propagation policy (CRD).
   void (*on_delete)(Call&, Value& doc) = nullptr;
+  // The namespace for which an object without one exists, if any. While memory is short, the object
+  // can be created only if that namespace's own objects can.
+  std::optional<std::string> (*served_namespace)(const Value& doc) = nullptr;
   // May refuse a DELETE.
   Result<void> (*check_delete)(Call&, const Value& doc) = nullptr;
 };

@@ -111,6 +111,11 @@ Result<void> pv_create(Call& call, Value& doc) {
   return {};
 }
 
+std::optional<std::string> namespace_of_claim(const Value& doc) {
+  const auto& ns = corev1::PersistentVolume(doc).spec().claim_ref().namespace_();
+  return ns.empty() ? std::nullopt : std::optional(std::string(ns.view()));
+}
+
 // The time of a phase change is filled in unless the writer gives a new one.
 void pv_status(Call& call, Value& doc, const Value& old) {
   const auto now = corev1::PersistentVolume(doc).status();
@@ -335,6 +340,7 @@ void add_core(StrategyTable& rows) {
   volume.returns_deleted = true;
   volume.on_create = pv_create;
   volume.on_status = pv_status;
+  volume.served_namespace = namespace_of_claim;
 
   Strategy& controller = with_generation(rows, "", "replicationcontrollers", R"({"replicas":0})");
   controller.orphans_by_default = true;

@@ -15,8 +15,6 @@
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
-#include "skiff/lib/base/budget.hpp"
-#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -162,79 +160,6 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
   return problems;
 }
 
-// Whether the namespace is too small to be the cause of a memory shortage.
-bool is_small_namespace(const Core& core, const std::string& ns, std::size_t added_bytes) {
-  constexpr std::size_t kPage = 64;
-  Budget bytes(small_namespace_bytes());
-  if (!bytes.spend(added_bytes)) return false;
-  for (const api::ResourcePtr& resource : storage_resources(core.catalog)) {
-    if (!resource->namespaced) continue;
-    for (store::Range range = keys::range(*resource, ns);;) {
-      const Result<store::Page> page = core.store.range(range, kPage);
-      if (!page) return false;
-      for (const ItemPtr& item : page->items) {
-        if (!bytes.spend(sizeof *item + item->value.size())) return false;
-      }
-      if (!page->more) break;
-      range.begin = page->items.back()->key + '\0';
-    }
-  }
-  return true;
-}
-
-constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
-
-bool only_removes_finalizers(const Plan& plan) {
-  if (!plan.decoded) return false;
-  const auto old = api::object_meta(plan.decoded->root());
-  if (!old.has_deletion_timestamp() ||
-      api::object_meta(plan.document).finalizers().size() >= old.finalizers().size()) {
-    return false;
-  }
-  Value restored = plan.document;
-  restored.member("metadata").member("finalizers") = old.finalizers().json();
-  return restored == plan.decoded->root();
-}
-
-// Whether an update of `before` bytes to `after` may be stored while memory is low.
-bool may_update_in_low_memory(const Call& call, const Plan& plan, std::size_t before,
-                              std::size_t after) {
-  constexpr std::size_t kMaxSlackBytes = 64;  // such as from "true" to "false"
-  if (after > std::max(kSmallBytes, before + kMaxGrowthBytes)) return false;
-  const api::Resource& r = call.resource;
-  if (!r.namespaced || memory_pressure() < Pressure::severe) return true;
-  // Small changes add up, and a new spec of the same size can cost the controllers far more. So
-  // before it uses up the reserve, a large namespace gets only what ends or keeps running things.
-  const bool in_process = !call.context.authorize_revision;
-  if (call.target.subresource == "status" &&
-      (r.is("", "pods") || (in_process && r.is("batch", "jobs")))) {
-    return true;
-  }
-  if (call.target.subresource == "binding" || is_binding(*call.target.resource)) return true;
-  if (after <= before + kMaxSlackBytes && (in_process || r.is("coordination.k8s.io", "leases")))
-    return true;
-  return only_removes_finalizers(plan) ||
-         is_small_namespace(call.core, call.target.ns, after - std::min(before, after));
-}
-
-// While memory is low, only these may be stored: updates that leave an object about as large as it
-// was or small, what nodes and servers need to stay in the cluster and, until another eighth of the
-// memory is used, objects in small namespaces.
-bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
-  if (plan.dry_run || !call.context.user) return true;
-  const std::size_t size = op.value.size();
-  if (plan.replaces && may_update_in_low_memory(call, plan, plan.replaces->value.size(), size))
-    return true;
-  const api::Resource& r = call.resource;
-  const bool has_reserve = memory_pressure() < Pressure::critical;
-  if (has_reserve && r.namespaced && is_small_namespace(call.core, call.target.ns, size))
-    return true;
-  const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
-  return size <= kSmallBytes &&
-         ((system && r.is("coordination.k8s.io", "leases")) || r.is("", "nodes") ||
-          r.is("certificates.k8s.io", "certificatesigningrequests"));
-}
-
 // Decodes the Binding, Eviction or TokenRequest of a POST.
 Result<void> decode_subresource_request(Write& write, const WriteContext& context) {
   const Target& t = write.target;
@@ -367,12 +292,6 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
 
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc) {
   return put_op(resource, item.key, doc, managed_fields_of(item), item.modified);
-}
-
-Result<void> check_memory(Call& call, const store::Op& op, const Plan& plan) {
-  if (memory_pressure() < Pressure::high || allowed_in_low_memory(call, op, plan)) return {};
-  call.core.expiry.report_low_memory();
-  return low_memory_error();
 }
 
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {

@@ -1,7 +1,7 @@
 // The writes that a large namespace is still allowed when the server has no memory left.
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "unit/controlplane/registry/fixture.hpp"
 
 namespace skiff::test::low_memory_test {
@@ -31,13 +31,25 @@ struct FullServer final : Fixture {
   void fill() {
     memory.emplace([] { return std::size_t{1} << 20U; });
   }
+  // Leaves a fifth of a limit for which a small namespace has at most 8 MiB.
+  void fill_to_high() {
+    constexpr std::size_t kLimit = std::size_t{3} << 30U;
+    memory.emplace([] { return kLimit; });
+    MemoryMonitor::set_reserved(MemoryMonitor::available() - kLimit / 5);
+    while (memory_pressure() < Pressure::high) std::this_thread::yield();  // the next sample
+  }
+  bool create_as(registry::User user, const client::Ref& ref, const std::string& body) {
+    registry::WriteContext context;
+    context.user = std::make_shared<const registry::User>(std::move(user));
+    context.source = registry::WriteContext::Source::network;
+    const registry::Target target{
+        api::ResourcePtr(api::find_resource(ref.group, ref.version, ref.resource)), ref.ns, "", ""};
+    return is_stored(run(registry->create(target, yaml(body), context)));
+  }
   bool patch(Writer writer, const client::Ref& ref, const std::string& body) {
     registry::WriteContext context;
     context.user = std::make_shared<const registry::User>(registry::master_user("test"));
-    if (writer == Writer::client)
-      context.authorize_revision = [](store::Revision) -> Task<Result<void>> {
-        co_return Result<void>();
-      };
+    if (writer == Writer::client) context.source = registry::WriteContext::Source::network;
     const registry::Target target{
         api::ResourcePtr(api::find_resource(ref.group, ref.version, ref.resource)), ref.ns,
         ref.name, ref.subresource};
@@ -111,6 +123,41 @@ TEST_CASE("low memory: the controller records a Job's progress, and a client ren
   CHECK(s.patch(Writer::controller, kJob.sub("status"), progress));
   CHECK(s.patch(Writer::client, kLease, "spec: {renewTime: '2030-01-01T00:00:10.000000Z'}"));
   CHECK(!s.patch(Writer::client, kLease, "spec: {holderIdentity: " + std::string(100, 'x') + "}"));
+}
+
+TEST_CASE("low memory: a volume can be created if the namespace of its claim is small") {
+  FullServer s;
+  for (int i = 0; i < 9; ++i) {
+    api::Value map = yaml("metadata: {generateName: large}");
+    map.member("data").set("a", std::string(1'000'000, 'x'));
+    s.run(s.client->create(client::resources::kConfigMaps.in("default"), map, {})).value();
+  }
+  s.fill_to_high();
+  const auto provision = [&](const std::string& claim) {
+    return s.create_as(registry::master_user("provisioner"), client::resources::kPersistentVolumes,
+                       "{metadata: {generateName: v}, spec: {accessModes: [ReadWriteOnce], "
+                       "capacity: {storage: 1Mi}, hostPath: {path: /v}, claimRef: " +
+                           claim + "}}");
+  };
+  CHECK(provision("{namespace: kube-public, name: c}"));
+  CHECK(!provision("{namespace: default, name: c}"));
+  CHECK(!provision("null"));
+  s.run(s.registry->remove_collection(
+            {api::ResourcePtr(api::find_resource("", "v1", "configmaps")), "default", "", ""}, {},
+            {}, {}))
+      .value();
+  CHECK(s.store->bytes_in_namespace("default") < 20'000);
+}
+
+TEST_CASE("low memory: a node can join, but a client cannot create the same objects") {
+  FullServer s;
+  s.fill();
+  const client::Ref leases{"coordination.k8s.io", "v1", "leases", "kube-node-lease", "", ""};
+  const client::Ref csi_nodes{"storage.k8s.io", "v1", "csinodes", "", "", ""};
+  for (const client::Ref& ref : {client::resources::kNodes, leases, csi_nodes}) {
+    CHECK(!s.create_as(registry::master_user("admin"), ref, "metadata: {name: a}"));
+    CHECK(s.create_as(registry::node_user("a"), ref, "metadata: {name: a}"));
+  }
 }
 
 }  // namespace skiff::test::low_memory_test
