@@ -42,6 +42,7 @@ FORBIDDEN = [
     (re.compile(r"std::random_device"), "reads randomness outside base"),
     (re.compile(r'^(?!.*\bgroup\b).*(\.|->)plural [!=]= "'), "a plural without its group: ask Resource::is"),
     (re.compile(r"std::to_string\(|::\w*printf\(|::f?puts\(|fmt::print\("), NOT_FMT),
+    (re.compile(r"MemoryMonitor::limit\(\) / [\d(]"), "a fraction of the memory limit: add it to memory_policy.hpp"),
     (re.compile(r"asio::detached"), "a detached task"),
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]

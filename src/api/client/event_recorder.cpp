@@ -4,7 +4,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/lib/base/lru_map.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/shares.hpp"
 #include "skiff/lib/base/shorten.hpp"
 #include "wait.hpp"
@@ -52,9 +52,7 @@ struct Bucket {
 };
 
 // The size of each LRU cache. An Event takes about 4 KiB in the three, in each busy component.
-std::size_t max_records() {
-  return std::clamp<std::size_t>(MemoryMonitor::limit() / (512U << 10U), 256, 4096);
-}
+std::size_t max_records() { return memory_share(Use::recent_events) / 4096; }
 
 std::string nanos_hex(WallTime t) {
   const auto nanos = std::chrono::duration_cast<std::chrono::nanoseconds>(t.time_since_epoch());

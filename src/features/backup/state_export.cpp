@@ -22,15 +22,14 @@ std::string line_of(const store::Item& item) {
   return fmt::format("{}{}{}}}\n", out, StateKey::kValue, item.value);
 }
 
-std::size_t max_held_bytes() { return MemoryMonitor::limit() / 32; }
-
 // Keeps only as many objects as a slow client may hold in memory. The rest are read again.
 Task<Result<store::Page>> read_page(store::Store* store, store::Range range, store::Revision at) {
   if (memory_pressure() >= Pressure::critical) co_return low_memory_error();
   SKIFF_CO_TRY(store::Page page,
                co_await store->range_at(range, store::log_read_limit(kPageItems), at));
   std::size_t kept = 0;
-  for (std::size_t bytes = 0; kept < page.items.size() && bytes < max_held_bytes(); ++kept) {
+  for (std::size_t bytes = 0; kept < page.items.size() && bytes < memory_share(Use::export_page);
+       ++kept) {
     bytes += page.items[kept]->value.size();
   }
   page.more = page.more || kept < page.items.size();

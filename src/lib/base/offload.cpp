@@ -12,7 +12,6 @@ namespace skiff {
 namespace {
 
 constexpr std::size_t kMiB = std::size_t{1} << 20U;
-constexpr std::size_t kMaxDocumentBytes = 128 * kMiB;
 constexpr std::size_t kMinStepBytes = kMiB / 2;  // ordinary requests work however short memory is
 
 // A thread, and a fiber for the functions whose steps it runs.
@@ -162,7 +161,7 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   if (in_step) return call(step);
   const std::size_t limit = MemoryMonitor::limit();
   const std::size_t max_bytes =
-      output == StepOutput::document ? std::min(limit / 16, kMaxDocumentBytes) : limit / 4;
+      memory_share(output == StepOutput::document ? Use::write_step : Use::response_step);
   // A request has several steps, and the reserve is left to the other components.
   const std::size_t reserve = memory_left_at(Pressure::critical);
   const std::size_t spare = std::max(MemoryMonitor::available(), reserve) - reserve;

@@ -6,7 +6,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/lru_map.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
 #include "skiff/lib/pki/keys.hpp"
 #include "tls_context.hpp"
@@ -25,7 +25,7 @@ class IdentityCache {
   void add(std::string_view key, std::shared_ptr<const ParsedIdentity> identity,
            std::size_t pem_bytes) {
     // Parsed, they take about ten times as much.
-    const std::size_t limit = std::min<std::size_t>(16U << 20U, MemoryMonitor::limit() / 256);
+    const std::size_t limit = memory_share(Use::tls_identities);
     const ThreadLock lock(mutex_);
     if (entries_.find(key) != nullptr) return;  // another thread was faster
     entries_[key] = {std::move(identity), pem_bytes};

@@ -5,7 +5,7 @@
 #include "skiff/api/client/typed_informer.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/linux/nft_drift.hpp"
 #include "skiff/node/network/network.hpp"
 
@@ -272,7 +272,7 @@ Task<bool> PolicyController::State::sync() {
   if (!active && has_policies()) co_await activate();
   if (has_policies() && !all_pods) watch_all_pods();
   for (PolicyTable& table : tables) {
-    table.set_capacity(MemoryMonitor::limit() / 16 / tables.size());
+    table.set_capacity(memory_share(Use::policy_rules) / tables.size());
     // The number of rounds is bounded, because other changes may keep adding pods.
     for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
       co_await yield();

@@ -12,7 +12,7 @@
 #include "skiff/lib/base/activity.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/pacer.hpp"
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
@@ -271,7 +271,7 @@ Task<void> Proxy::State::update_services() {
   for (Table& t : tables) {
     if (zone) t.set_zone(*zone);
     t.set_local_node(local_node);
-    t.set_capacity(MemoryMonitor::limit() / 4 / kBytesPerElement / tables.size());
+    t.set_capacity(memory_share(Use::service_rules) / kBytesPerElement / tables.size());
   }
   large_service_endpoints = 0;
   YieldCounter updated_endpoints(kLargeService);

@@ -10,7 +10,7 @@
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::daemon {
@@ -149,7 +149,7 @@ Death CrashLoop::death_of(const Record& previous, const std::optional<CrashRepor
     if (s.operation == kRequestOperation) return {strong, suspect, true, uptime};
     return {weak, s.ns.empty() ? Suspect() : suspect, true, uptime};
   }
-  const auto eighth = static_cast<std::int64_t>(MemoryMonitor::limit() / 8);
+  const auto eighth = static_cast<std::int64_t>(memory_left_at(Pressure::critical));
   const bool kernel_has_killed = same_boot && record_.oom_kills > previous.oom_kills;
   Death death{kernel_has_killed ? weak : none, previous.busiest, previous.busiest_bytes >= eighth,
               uptime};

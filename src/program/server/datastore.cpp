@@ -6,7 +6,7 @@
 #include "connection_threads.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -40,7 +40,7 @@ store::PagingOptions paging_options(const std::string& data_dir) {
   store::PagingOptions options{.directory = data_dir,
                                .summarize = registry::summary_of,
                                .small_values_prefix = "/batch/jobs/",
-                               .max_unused_bytes = MemoryMonitor::limit() / 32};
+                               .max_unused_bytes = memory_share(Use::unused_values)};
   if (::statfs(data_dir.c_str(), &filesystem) != 0 || filesystem.f_type != TMPFS_MAGIC)
     options.encryptor = std::make_shared<EphemeralEncryptor>();
   return options;

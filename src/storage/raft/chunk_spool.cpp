@@ -3,9 +3,9 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "memory_shares.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::raft {
 namespace {
@@ -16,7 +16,7 @@ constexpr const char* kSpoolName = "the received snapshot";
 
 Result<void> ChunkSpool::add(std::string_view chunk) {
   bytes_ += chunk.size();
-  if (!file_ && (directory_.empty() || bytes_ <= max_unspooled_bytes())) {
+  if (!file_ && (directory_.empty() || bytes_ <= memory_share(Use::raft_received_snapshot))) {
     in_memory_.emplace_back(chunk);
     return {};
   }

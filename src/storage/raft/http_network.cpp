@@ -7,8 +7,8 @@
 
 #include "common/throttled_log.hpp"
 #include "frames.hpp"
-#include "memory_shares.hpp"
 #include "posts.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::raft {
 
@@ -160,7 +160,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     };
     if (large && std::ranges::any_of(peer->queue, is_duplicate)) return true;
     if (peer->bytes + frame.size() > options_.max_queue_bytes) return false;
-    if (append && peer->bytes > max_queued_entry_bytes()) return false;
+    if (append && peer->bytes > memory_share(Use::raft_queue)) return false;
     peer->bytes += frame.size();
     peer->queue.push_back({std::move(frame), append});
     if (!peer->sending) {

@@ -1,8 +1,8 @@
 // Applies committed entries, immediately to the store and in batches to the inner log, and compacts
 // the Raft log.
-#include "memory_shares.hpp"
 #include "raft_log.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/pacer.hpp"
 
 namespace skiff::raft {
@@ -176,7 +176,8 @@ unsigned RaftLogImpl::trailing_entries(Index index) {
   const std::uint64_t wanted =
       std::uint64_t{std::max(options_.lagging_retain_bytes, transfers_.sent_bytes())}
       << static_cast<unsigned>(std::min(repeats, 3));
-  const auto limit = static_cast<std::size_t>(std::min<std::uint64_t>(wanted, max_lagging_bytes()));
+  const auto limit = static_cast<std::size_t>(
+      std::min<std::uint64_t>(wanted, memory_share(Use::raft_lagging_entries)));
   const auto retained = entries_.retained(index, min_match, options_.retain_bytes, limit);
   retained_for_lagging_ =
       retained.bytes > options_.retain_bytes ? retained.bytes - options_.retain_bytes : 0;

@@ -1,8 +1,8 @@
 // Drives the Raft core: disk writes, outgoing and incoming messages, and timers.
-#include "memory_shares.hpp"
 #include "raft_log.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/log.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/storage/store/format.hpp"
 
 namespace skiff::raft {
@@ -120,7 +120,7 @@ void RaftLogImpl::send_append(const skiff_message& message, const Server& to) {
     entries.clear();
     bytes = 0;
   };
-  Budget total(max_queued_entry_bytes());
+  Budget total(memory_share(Use::raft_queue));
   for (Index i = message.index + 1; i <= message.index + message.n_entries; ++i) {
     if (!entries_.has(i) || total.exceeded()) break;
     const Entry& entry = entries_.at(i);

@@ -6,7 +6,7 @@
 #include <charconv>
 
 #include "history_floors.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 
@@ -311,7 +311,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
 
 bool MvccStore::has_too_many_waiting_bytes() const {
   return waiting_bytes_ > 0 &&
-         waiting_bytes_ > std::min(options_.max_waiting_bytes, MemoryMonitor::limit() / 4);
+         waiting_bytes_ > std::min(options_.max_waiting_bytes, memory_share(Use::waiting_commits));
 }
 
 std::optional<Error> MvccStore::write_rejection() const {

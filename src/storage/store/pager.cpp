@@ -8,7 +8,7 @@
 #include "skiff/lib/base/crash_report.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
@@ -119,7 +119,8 @@ void Pager::clear() {
 // objects must not take it. Small values may count on half of what writes leave free.
 void Pager::report_paged_out() {
   gauge_.set(static_cast<double>(paged_out_));
-  MemoryMonitor::set_reserved(paged_out_ - std::min(small_paged_out_, MemoryMonitor::limit() / 8));
+  MemoryMonitor::set_reserved(paged_out_ -
+                              std::min(small_paged_out_, memory_share(Use::paged_out_jobs)));
 }
 
 ItemPtr Pager::use(const ItemPtr& item, Detail detail) {

@@ -15,7 +15,7 @@ constexpr std::size_t kCatchUpStep = 4096;
 bool exceeds_memory_limit(const Watcher& watcher) {
   constexpr std::size_t kAlwaysAllowed = 1U << 20U;
   return watcher.pending_bytes > kAlwaysAllowed &&
-         (watcher.pending_bytes > MemoryMonitor::limit() / 32 ||
+         (watcher.pending_bytes > memory_share(Use::watch_backlog) ||
           memory_pressure() >= Pressure::high);
 }
 

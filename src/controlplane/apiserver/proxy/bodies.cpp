@@ -1,7 +1,7 @@
 #include "proxy/bodies.hpp"
 
 #include "skiff/lib/base/accounts.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -32,7 +32,7 @@ class BufferedBytes {
     const ThreadLock lock(mutex_);
     std::uint64_t& own = held_[ns_];
     own += bytes - std::exchange(counted_, bytes);
-    const std::size_t capacity = std::max(kMaxBufferedBytes, MemoryMonitor::limit() / 32);
+    const std::size_t capacity = std::max(kMaxBufferedBytes, memory_share(Use::proxied_responses));
     return is_within_fair_share(held_, ns_, capacity);
   }
 

@@ -17,8 +17,9 @@ Result<void> check_room(TenantRequests::Kind kind, std::size_t in_progress) {
   if (in_progress < (kind == Kind::ordinary ? kAlwaysOrdinary : kAlwaysLongRunning)) return {};
   // A pod may send to all of these at once, long after they were admitted. The quota of its node
   // does not help if that node has more memory than this server.
-  constexpr std::size_t kBytesPerRelayed = 1U << 20U;
-  if (kind == Kind::relayed && in_progress >= MemoryMonitor::limit() / kBytesPerRelayed) {
+  constexpr std::size_t kBytesPerRelayed = 256U << 10U;
+  if (kind == Kind::relayed &&
+      in_progress >= memory_share(Use::relayed_streams) / kBytesPerRelayed) {
     return Error{Code::too_many_requests,
                  "failed to open a stream: this user has too many log, exec, attach, port-forward "
                  "and proxied requests for the server's memory; close some"};

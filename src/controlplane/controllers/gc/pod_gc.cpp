@@ -6,7 +6,7 @@
 #include "pod_index.hpp"
 #include "pod_tally.hpp"
 #include "skiff/lib/base/accounts.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "writes.hpp"
 
 namespace skiff::controllers {
@@ -33,10 +33,9 @@ FinishedPodRank finished_pod_rank(corev1::Pod pod) {
   return {!evicted, created_at(pod), pod.key()};
 }
 
-// How much of the memory limit a finished pod counts for. It needs a small part of that, also with
-// its Job and Events.
+// What a finished pod counts for, with its Job and Events.
 std::uint64_t memory_cost(const PodPtr& pod) {
-  return std::max<std::uint64_t>(256U << 10U, 8 * std::uint64_t{pod.object()->json().size()});
+  return std::max<std::uint64_t>(32U << 10U, pod.object()->json().size());
 }
 
 // The pods that count against the thresholds.
@@ -134,7 +133,7 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current)
   if (counts_as_finished(previous)) finished_.erase(finished_pod_rank(*previous));
   if (counts_as_finished(current)) finished_.insert(current);
   if (limit_ > 0 && (counts_as_finished(previous) || counts_as_finished(current)) &&
-      finished_.exceed(limit_, MemoryMonitor::limit())) {
+      finished_.exceed(limit_, memory_share(Use::finished_pods))) {
     enqueue(kFinishedPodsKey);
   }
   if (!current) return;
@@ -190,7 +189,7 @@ Task<Result<Outcome>> PodGcController::force_delete(PodPtr pod, bool node_is_gon
 Task<Result<Outcome>> PodGcController::delete_excess_finished() {
   Outcome outcome;
   std::vector<PodPtr> finished;
-  for (const FinishedPodRank& rank : finished_.excess(limit_, MemoryMonitor::limit())) {
+  for (const FinishedPodRank& rank : finished_.excess(limit_, memory_share(Use::finished_pods))) {
     PodPtr pod = pods_.get(std::get<NamespacedName>(rank));
     if (counts_as_finished(pod)) {
       finished.push_back(std::move(pod));

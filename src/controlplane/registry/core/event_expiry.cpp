@@ -1,7 +1,7 @@
 #include "core/event_expiry.hpp"
 
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 
@@ -44,8 +44,6 @@ Task<void> visit_events(const store::Store* store, std::string ns,
   }
 }
 
-std::size_t max_event_bytes() { return MemoryMonitor::limit() / 8; }
-
 Task<void> drop_oldest(store::Store* store, std::string ns, std::uint64_t bytes) {
   std::vector<std::pair<store::Revision, std::string>> keys;
   const auto collect = [&](const store::Item& item) { keys.emplace_back(item.modified, item.key); };
@@ -68,17 +66,13 @@ Task<void> drop_oldest(store::Store* store, std::string ns, std::uint64_t bytes)
 
 }  // namespace
 
-std::size_t small_namespace_bytes() {
-  return std::min<std::size_t>(MemoryMonitor::limit() / 128, 8U << 20U);
-}
-
 void EventExpiry::report_low_memory() {
   if (env_.clock->now() >= next_drop_ && !std::exchange(low_memory_, true)) changed_.notify_all();
 }
 
 // A check reads all Events, so it is made once for each quarter of their part.
 bool EventExpiry::is_check_due() const {
-  return low_memory_ || unchecked_bytes_ >= max_event_bytes() / 4;
+  return low_memory_ || unchecked_bytes_ >= memory_share(Use::events) / 4;
 }
 
 Task<void> EventExpiry::wait_check_due() {
@@ -97,8 +91,8 @@ Task<void> EventExpiry::check_size(store::Store* store, const Explain* explain) 
   co_await visit_events(store, "", count);
   const bool is_short = std::exchange(low_memory_, false);
   if (is_short) next_drop_ = env_.clock->now() + kDropInterval;
-  const std::uint64_t excess = total - std::min<std::uint64_t>(total, max_event_bytes());
-  if (excess > 0 || (is_short && largest > small_namespace_bytes())) {
+  const std::uint64_t excess = total - std::min<std::uint64_t>(total, memory_share(Use::events));
+  if (excess > 0 || (is_short && largest > memory_share(Use::small_namespace))) {
     for (const auto& [ns, bytes] : fair_losses(held, std::max(excess, largest / 2))) {
       log::warn("registry", "deleting the oldest Events of a namespace that has the most",
                 {{"namespace", ns}, {"bytes", bytes}});

@@ -15,9 +15,6 @@
 
 namespace skiff::registry {
 
-// A namespace whose objects take no more than this is not the cause of a memory shortage.
-std::size_t small_namespace_bytes();
-
 class EventExpiry {
  public:
   explicit EventExpiry(Env env) : env_(env), changed_(env.executor) {}

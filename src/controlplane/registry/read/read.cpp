@@ -164,10 +164,7 @@ Result<void> check_version_exists(const api::Resource& served, const store::Item
 
 // A page may have fewer objects than its limit. Ending it at this size bounds what informers,
 // controllers and the response encoder hold at once.
-std::size_t max_page_bytes() {
-  constexpr std::size_t kMaxPageBytes = 32U << 20U;
-  return std::min(kMaxPageBytes, MemoryMonitor::limit() / 32);
-}
+std::size_t max_page_bytes() { return memory_share(Use::list_page); }
 
 Result<Revision> parse_revision(std::string_view text) {
   if (text.empty()) return Revision{0};

@@ -64,7 +64,7 @@ bool is_allowed(const Call& call, const Plan& plan, std::size_t bytes, Pressure 
   const Writer writer = writer_of(call.context);
   const std::optional<std::string> ns = served_namespace(call, plan);
   const bool serves_small_namespace =
-      ns && call.core.store.bytes_in_namespace(*ns) + growth <= small_namespace_bytes();
+      ns && call.core.store.bytes_in_namespace(*ns) + growth <= memory_share(Use::small_namespace);
 
   if (serves_small_namespace && pressure < Pressure::critical) return true;
   if (!adds_little) return false;

@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::ingress {
 
@@ -34,7 +34,7 @@ class NamespaceBudget {
  private:
   // While routes are replaced, the node and the proxy together take about 16 times their nominal
   // size. One new Gateway can cause that on a full server, whose reserve is an eighth.
-  const std::size_t limit_ = std::min<std::size_t>(16U << 20U, MemoryMonitor::limit() / 128);
+  const std::size_t limit_ = memory_share(Use::ingress_config);
   std::map<std::string, std::size_t> used_;
 };
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/http/server.hpp"
 
 namespace skiff::ingress {
@@ -19,7 +19,7 @@ constexpr std::size_t kTunnelSlotBytes = 192 * 1024, kMaxTunnelRequestBytes = 16
 // each) and connections for other requests.
 std::size_t tunnel_slots() {
   const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
-  return std::min({MemoryMonitor::limit() / 4 / kTunnelSlotBytes, descriptors / 3,
+  return std::min({memory_share(Use::ingress_tunnels) / kTunnelSlotBytes, descriptors / 3,
                    http::Limits().connections / 2});
 }
 

@@ -48,10 +48,14 @@ std::size_t MemoryBudget::connections() const noexcept {
   return accounts_.size();
 }
 
-std::size_t MemoryBudget::limit() const { return std::min(max_limit_, MemoryMonitor::limit() / 8); }
+std::size_t MemoryBudget::limit() const {
+  return std::min(max_limit_,
+                  memory_share(anonymous_ ? Use::anonymous_buffers : Use::request_buffers));
+}
 
 std::size_t MemoryBudget::charged(const MemoryUse& use) const {
-  const std::size_t allowance = MemoryMonitor::limit() / (anonymous_ ? 16 : 8);
+  const std::size_t allowance =
+      memory_share(anonymous_ ? Use::anonymous_connections : Use::connections);
   return use.total() - std::min(use.base, allowance);
 }
 

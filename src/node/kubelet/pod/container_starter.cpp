@@ -6,7 +6,7 @@
 #include "pod/log_files.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/backoff.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/shorten.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/runtime.hpp"
@@ -256,10 +256,10 @@ Task<Result<ContainerStarter::Expanded>> ContainerStarter::expand_in_turn(
               : small.error().reason != kExpansionTooLarge)
       co_return small;
   }
-  // Two of the largest fit, so that one slow start does not hold up all others.
-  const std::size_t capacity = MemoryMonitor::limit() / 4;
-  const std::size_t max_bytes = std::min(kMaxExpandedBytes, capacity / 2 / kCopiesWhileStarting);
-  ctx_.start_memory->set_capacity(capacity);
+  // Two of the largest usually fit, so that one slow start does not hold up all others.
+  const std::size_t max_bytes =
+      std::min(kMaxExpandedBytes, memory_share(Use::container_environment));
+  ctx_.start_memory->set_capacity(memory_share(Use::starting_containers));
   std::optional<Shares::Lease> memory = co_await race_for(
       ctx_.start_memory->acquire_in_turn(pod->ns(), max_bytes * kCopiesWhileStarting),
       report_blocked(container.name(), "it waits for others with large environments to start"));

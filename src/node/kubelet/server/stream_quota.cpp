@@ -2,7 +2,7 @@
 
 #include <unistd.h>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::kubelet {
@@ -11,7 +11,7 @@ Result<Shares::Lease> StreamQuota::reserve(std::size_t bytes) {
   // Streams also leave most file descriptors to the rest of the process.
   const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
   memory_.set_capacity(
-      std::min(MemoryMonitor::limit() / 8, descriptors / 8 * kForwardedConnectionBytes));
+      std::min(memory_share(Use::streams), descriptors / 8 * kForwardedConnectionBytes));
   Shares::Lease lease = memory_.acquire(namespace_, bytes);
   if (!lease) {
     ran_short_ = true;

@@ -6,7 +6,7 @@
 
 #include <array>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::proxy {
 namespace {
@@ -22,7 +22,7 @@ constexpr std::size_t kPacketBytes = 65'536;
 std::size_t flow_capacity() {
   constexpr std::size_t kFlowBytes = 4096;
   const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
-  return std::min({kMaxFlows, MemoryMonitor::limit() / 16 / kFlowBytes, descriptors / 4});
+  return std::min({kMaxFlows, memory_share(Use::userspace_flows) / kFlowBytes, descriptors / 4});
 }
 
 // One datagram with the address of this machine that it was sent to, or is to be sent from.

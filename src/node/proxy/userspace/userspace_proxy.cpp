@@ -7,7 +7,7 @@
 #include <algorithm>
 
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/relay.hpp"
 #include "userspace/service_namespace.hpp"
 #include "userspace/udp.hpp"
@@ -23,7 +23,7 @@ constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
 std::size_t connection_capacity() {
   constexpr std::size_t kConnectionBytes = 40 * 1024;
   const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
-  return std::min(MemoryMonitor::limit() / 8 / kConnectionBytes, descriptors / 4);
+  return std::min(memory_share(Use::userspace_connections) / kConnectionBytes, descriptors / 4);
 }
 
 // Accessed only from the blocking pool, by one thread at a time.

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::runtime {
@@ -55,7 +55,7 @@ Result<std::int64_t> available_state_space(const std::string& directory, std::ui
   constexpr std::uint64_t kMaxReserve = 256U << 20U;
   struct statvfs disk {};
   if (::statvfs(directory.c_str(), &disk) != 0) return errno_error(errno, "statvfs " + directory);
-  const std::uint64_t memory = MemoryMonitor::limit() / 4, block = disk.f_frsize;
+  const std::uint64_t memory = memory_share(Use::pod_files), block = disk.f_frsize;
   std::int64_t available = static_cast<std::int64_t>(memory) - static_cast<std::int64_t>(used);
   const auto limit_to = [&](std::uint64_t total, std::uint64_t free) {
     if (total == 0) return;

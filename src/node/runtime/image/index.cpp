@@ -2,7 +2,7 @@
 
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/accounts.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -187,7 +187,7 @@ Result<void> ImageIndex::check_room(const ImageRecord& record) const {
   for (const auto& [id, other] : images) {
     if (const std::size_t size = size_of(other); size > kSmallBytes) held[other.pulled_for] += size;
   }
-  if (is_within_fair_share(held, record.pulled_for, MemoryMonitor::limit() / 64)) return {};
+  if (is_within_fair_share(held, record.pulled_for, memory_share(Use::image_configs))) return {};
   return invalid(fmt::format(
       "this node has too many images with large environments or commands{}; remove some",
       record.pulled_for.empty() ? "" : ", and this namespace is among those with the most"));

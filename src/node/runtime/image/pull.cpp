@@ -15,7 +15,7 @@
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
-#include "skiff/lib/base/memory.hpp"
+#include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/runtime.hpp"
@@ -514,7 +514,7 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     // Each pull holds its documents for as long as its registry stalls.
     const auto bytes = std::min(static_cast<std::size_t>(options.limits.document_bytes),
-                                std::max<std::size_t>(1U << 20U, MemoryMonitor::limit() / 256));
+                                memory_share(Use::image_document));
     auto repository = std::make_shared<Repository>(*http, source_ref, auths, settings, bytes);
     return pull->offline ? fetch_offline(repository, ref, pull->ns) : fetch(pull, repository, ref);
   };

@@ -59,5 +59,22 @@ TEST_CASE("memory: the pressure rises through each level as memory is reserved")
     CHECK(pressure_with(kLimit / level.denominator * level.numerator + 1) == level.pressure);
 }
 
+TEST_CASE("memory: a share has its bounds, and borrows only until the pressure is critical") {
+  constexpr std::size_t kMiB = std::size_t{1} << 20U;
+  SECTION("with memory available") {
+    const MemoryMonitor monitor([] { return 3072 * kMiB; });
+    CHECK(memory_share(Use::service_rules) == 768 * kMiB);
+    CHECK(memory_share(Use::streams) == 384 * kMiB);
+    CHECK(memory_share(Use::list_page) == 32 * kMiB);
+  }
+  SECTION("with none available") {
+    const std::vector<char> used(16 * kMiB, 1);
+    const MemoryMonitor monitor([&] { return used.size() / 2; });
+    CHECK(memory_share(Use::service_rules) == 2 * kMiB);
+    CHECK(memory_share(Use::streams) == kMiB / 8);
+    CHECK(memory_share(Use::raft_queue) == 2 * kMiB);
+  }
+}
+
 }  // namespace
 }  // namespace skiff::memory_test
