@@ -83,7 +83,7 @@ void register_thread_arena() { static thread_local ArenaBlock block; }
 
 void release_free_memory() {
   // With 32 bits, an arena keeps at most 1 MiB.
-  if (sizeof(void*) == 8 && MemoryMonitor::limit() > kSingleArenaLimit) {
+  if (sizeof(void*) == 8 && MemoryMonitor::own_limit() > kSingleArenaLimit) {
     const ThreadLock lock(ArenaBlock::mutex);
     // Setting a threshold stops glibc from raising both with use, so they get their final values.
     ::mallopt(M_MMAP_THRESHOLD, 32 << 20);
@@ -107,7 +107,7 @@ MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
   monitor = this;
   sample();
   // Memory that is free in one thread's arena cannot be used by another thread.
-  if (limit_ <= kSingleArenaLimit) ::mallopt(M_ARENA_MAX, 1);
+  if (own_limit_ <= kSingleArenaLimit) ::mallopt(M_ARENA_MAX, 1);
   // Fast bins put off merging freed blocks until a large allocation, which then takes hundreds of
   // milliseconds after large documents were freed. The per-thread cache is as fast without them.
   ::mallopt(M_MXFAST, 0);
@@ -122,7 +122,21 @@ std::size_t MemoryMonitor::limit() {
   const ThreadLock lock(monitor_mutex);
   if (monitor == nullptr) return kUnmonitoredLimit;
   monitor->sample();
-  return monitor->limit_;
+  return std::min(monitor->own_limit_, monitor->peer_limit_);
+}
+
+std::size_t MemoryMonitor::own_limit() {
+  const ThreadLock lock(monitor_mutex);
+  if (monitor == nullptr) return kUnmonitoredLimit;
+  monitor->sample();
+  return monitor->own_limit_;
+}
+
+void MemoryMonitor::set_peer_limit(std::size_t bytes) {
+  const ThreadLock lock(monitor_mutex);
+  if (monitor == nullptr) return;
+  monitor->peer_limit_ = bytes;
+  monitor->next_sample_ = {};
 }
 
 std::size_t MemoryMonitor::available() {
@@ -146,7 +160,8 @@ void MemoryMonitor::sample() SKIFF_REQUIRES(monitor_mutex) {
   }
   read_rlimit(RLIMIT_DATA, data_limit_);
   read_rlimit(RLIMIT_AS, address_limit_);
-  limit_ = std::min({resident_limit_, data_limit_, address_limit_});
+  own_limit_ = std::min({resident_limit_, data_limit_, address_limit_});
+  const std::size_t limit = std::min(own_limit_, peer_limit_);
 
   const Usage used = read_usage(statm_.get());
   std::size_t physical_left = saturating_minus(resident_limit_, used.anonymous);
@@ -154,15 +169,17 @@ void MemoryMonitor::sample() SKIFF_REQUIRES(monitor_mutex) {
     physical_left = saturating_minus(physical_left, read_usage(statm).anonymous);
   std::size_t mappable = std::min(saturating_minus(data_limit_, used.data),
                                   saturating_minus(address_limit_, used.address_space));
+  std::size_t peer_left = saturating_minus(peer_limit_, used.anonymous);
   // The kernel counts memory that malloc holds for reuse. That matters only near the limit.
-  if (std::min(physical_left, mappable) < limit_ / 2 + reserved_) {
+  if (std::min({physical_left, mappable, peer_left}) < limit / 2 + reserved_) {
     if (now >= next_heap_) trim_and_measure_heap();
+    const std::size_t unused = std::min(saturating_minus(used.anonymous, heap_used_), heap_free_);
     // What is still resident after trimming is fragmented, and only partly usable.
-    physical_left +=
-        std::min({saturating_minus(used.anonymous, heap_used_), heap_free_, limit_ / 8});
-    mappable = std::min(mappable, limit_) + heap_free_;
+    physical_left += std::min(unused, own_limit_ / 8);
+    mappable = std::min(mappable, own_limit_) + heap_free_;
+    peer_left = saturating_minus(peer_limit_, used.anonymous - unused);
   }
-  available_ = saturating_minus(std::min({physical_left, mappable, limit_}), reserved_);
+  available_ = saturating_minus(std::min({physical_left, mappable, peer_left, limit}), reserved_);
   // A sample takes several system calls, and no process can fill 128 MiB in one interval.
   next_sample_ = now + kSampleInterval * std::clamp(static_cast<int>(available_ >> 27U), 1, 16);
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/record.hpp"
+#include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/version.hpp"
@@ -94,6 +95,7 @@ static void json_fields(api::JsonFields& f, ServerRecord& r) {
   f("address", r.address);
   f("version", r.version);
   f.omit_empty("advertised", r.advertised);
+  f.omit_empty("memoryLimit", r.memory_limit);
 }
 
 Result<ServerRecord> ServerRecord::parse(std::string_view json) {
@@ -280,6 +282,7 @@ void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
               find_replaced_members(env_, log_, permanent_id_, &replaced_members_));
   group.spawn("cluster: record", register_member());
   group.spawn("cluster: voter", become_voter());
+  group.spawn("cluster: memory", follow_smallest_voter());
   group.spawn("cluster: members", watch_members(std::move(removed)));
   group.spawn("cluster: endpoints", reconcile_endpoints());
 }
@@ -314,8 +317,12 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
 // Updates this server's member record. The first server does not join, so it creates its own.
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
-  const ServerRecord me{me_.name, fmt::to_string(me_.id), node_.own_url(),
-                        daemon::kubernetes_version(), node_.advertised_url()};
+  const ServerRecord me{me_.name,
+                        fmt::to_string(me_.id),
+                        node_.own_url(),
+                        daemon::kubernetes_version(),
+                        node_.advertised_url(),
+                        MemoryMonitor::own_limit()};
   for (;;) {
     const std::string key = std::string(kServerRecords) + me.name;
     const auto existing = store.get(key);

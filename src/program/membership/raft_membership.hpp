@@ -96,6 +96,7 @@ class RaftMembership final : public ClusterMembership {
   void update_only_member();  // logs a failure
   Task<void> register_member();
   Task<void> become_voter();
+  Task<void> follow_smallest_voter();
   Task<void> watch_members(std::function<void()> removed);
   Task<void> reconcile_endpoints();
   std::optional<raft::PeerStatus> find(raft::Id id) const;

@@ -24,11 +24,14 @@ using membership::TunnelServer;
 // reserves.
 void append_low_memory(const std::string& server, cmdutil::StatusWarnings& warnings) {
   if (memory_pressure() < Pressure::elevated) return;
+  const char* smallest = MemoryMonitor::limit() < MemoryMonitor::own_limit()
+                             ? "the smallest voting server"
+                             : "the server";
   warnings.push_back(
       {fmt::format("server {} has {} of {} MiB of memory left, and refuses new objects below {}",
                    server, MemoryMonitor::available() >> 20U, MemoryMonitor::limit() >> 20U,
                    memory_left_at(Pressure::high) >> 20U),
-       "delete objects, such as finished Jobs, or give the server more memory"});
+       fmt::format("delete objects, such as finished Jobs, or give {} more memory", smallest)});
 }
 
 // API warnings for objects that assume that cluster DNS is CoreDNS.

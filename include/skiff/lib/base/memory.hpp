@@ -27,7 +27,11 @@ class MemoryMonitor {
   MemoryMonitor(const MemoryMonitor&) = delete;
   MemoryMonitor& operator=(const MemoryMonitor&) = delete;
 
+  // The lower of own_limit() and the one that set_peer_limit() gave.
   static std::size_t limit();
+  static std::size_t own_limit();
+  // Keeps the process within the limit of another that has to hold the same data. SIZE_MAX: none.
+  static void set_peer_limit(std::size_t bytes);
   static std::size_t available();
   // Counts memory as used that the store has released, but may need again at any time.
   static void set_reserved(std::size_t bytes);
@@ -40,7 +44,7 @@ class MemoryMonitor {
   UniqueFd statm_;
   TimePoint next_sample_{}, next_limits_{}, next_heap_{};
   std::size_t resident_limit_ = SIZE_MAX, data_limit_ = SIZE_MAX, address_limit_ = SIZE_MAX;
-  std::size_t limit_ = 0;
+  std::size_t own_limit_ = 0, peer_limit_ = SIZE_MAX;
   std::size_t available_ = 0, reserved_ = 0;
   std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last trim_and_measure_heap()
 };

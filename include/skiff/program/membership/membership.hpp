@@ -24,7 +24,8 @@ struct ServerRecord {
   std::string id;  // decimal
   std::string address;
   std::string version;
-  std::string advertised{};  // the URL for pods and agents, if it is not `address`
+  std::string advertised{};        // the URL for pods and agents, if it is not `address`
+  std::uint64_t memory_limit = 0;  // bytes, at the server's last start; 0 if unknown
 
   static Result<ServerRecord> parse(std::string_view json);
   std::string to_json() const;
