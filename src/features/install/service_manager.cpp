@@ -98,6 +98,7 @@ Restart=always
 RestartSec=1
 WatchdogSec=120
 OOMScoreAdjust=-999
+MemoryMax=75%
 LimitNOFILE=1048576
 
 DynamicUser=yes
@@ -165,6 +166,7 @@ Restart=always
 RestartSec=1
 WatchdogSec=120
 OOMScoreAdjust=-999
+MemoryMax=75%
 LimitNOFILE=1048576
 TasksMax=infinity
 

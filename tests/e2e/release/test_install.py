@@ -134,6 +134,7 @@ def test_it_runs_as_a_service(home, installed):
     assert "skiff is running under systemd" in installed
     assert "https-port: 7443" in settings()
     assert f'RequiresMountsFor="{home / DISK}"' in text_of(UNIT)
+    assert "\nMemoryMax=75%\n" in text_of(UNIT)
     for line in "status", "kubectl get nodes":  # they find the data directory in the settings
         run("env", f"HOME={home}", "KUBECONFIG=", SKIFF, *line.split(), cwd="/")
 
