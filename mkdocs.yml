@@ -90,6 +90,7 @@ nav:
 - Reference:
   - reference/flags.md
   - reference/requirements.md
+  - reference/memory.md
   - reference/limits.md
   - reference/differences.md
   - reference/compatibility.md

@@ -8,6 +8,8 @@ import re
 import subprocess
 import sys
 
+import memory_tables
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 FLAG = re.compile(r"(?<![\w-])--([a-z][a-z0-9-]+)")
 # Words of PromQL that look like names of metrics.
@@ -162,7 +164,7 @@ def main():
     tests = known_tests()
     breaches = list(uncounted_metrics()) + ["docs/reference/k3s.md: " + what for what in wrong_translations(flags)]
     breaches += missing_security_tests(tests) + missing_difference_tests(tests) + uncompiled_example()
-    breaches += commands_outside_dev()
+    breaches += [*commands_outside_dev(), *memory_tables.problems()]
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)
