@@ -108,7 +108,7 @@ const api::Resource* find_version(const api::Resource& custom, std::string_view 
   if (slash == api_version.npos || api_version.substr(0, slash) != custom.group) return nullptr;
   const std::string_view name = api_version.substr(slash + 1);
   const api::Resource* storage = custom.custom->stored;
-  if (name == storage->version) return storage;  // a CRD may have thousands of versions
+  if (name == storage->version) return storage;
   const auto versions = custom.custom->versions;
   const auto at = std::ranges::find(versions, name, &api::Resource::version);
   return at == versions.end() ? nullptr : *at;
