@@ -6,6 +6,7 @@
 #include <unordered_map>
 
 #include "skiff/api/client/reflector.hpp"
+#include "skiff/api/client/request_encoding.hpp"
 #include "skiff/api/client/watch_line.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/stored_json.hpp"
@@ -22,47 +23,10 @@ constexpr std::size_t kConcurrentWrites = 8;
 // forwarding.
 constexpr Duration kMaxSilenceWithBookmarks = 5min;
 
-void add_if(http::Query& query, const char* key, const std::string& value) {
-  if (!value.empty()) query.add(key, value);
-}
-
 std::string with_query(const Ref& ref, const http::Query& query) {
   std::string url = path_of(ref);
   if (!query.empty()) url += "?" + query.to_string();
   return url;
-}
-
-http::Query query_of(const ListOptions& options) {
-  http::Query query;
-  add_if(query, "labelSelector", options.label_selector);
-  add_if(query, "fieldSelector", options.field_selector);
-  add_if(query, "resourceVersion", options.resource_version);
-  add_if(query, "resourceVersionMatch", options.resource_version_match);
-  add_if(query, "continue", options.continue_token);
-  if (options.limit > 0) query.add("limit", fmt::to_string(options.limit));
-  return query;
-}
-
-http::Query query_of(const WriteOptions& options) {
-  http::Query query;
-  if (options.dry_run) query.add("dryRun", "All");
-  add_if(query, "fieldManager", options.field_manager);
-  if (options.force) query.add("force", "true");
-  return query;
-}
-
-std::string_view media_type(api::PatchType type) {
-  switch (type) {
-    case api::PatchType::json:
-      return "application/json-patch+json";
-    case api::PatchType::merge:
-      return "application/merge-patch+json";
-    case api::PatchType::strategic:
-      return "application/strategic-merge-patch+json";
-    case api::PatchType::apply:
-      return "application/apply-patch+yaml";
-  }
-  return "application/json";
 }
 
 Result<ObjectPtr> parse_object(std::string body) {
@@ -320,19 +284,7 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
       const std::string body,
       co_await state_->call(http::Method::get, with_query(ref, query_of(options)), "", ""));
   SKIFF_CO_TRY(Value doc, api::parse_stored_json(body));
-  List out;
-  const api::metav1::PartialObjectMetadataList list(doc);
-  out.resource_version = list.metadata().resource_version();
-  out.continue_token = list.metadata().continue_();
-  out.remaining = list.metadata().remaining_item_count();
-  std::string kind = list.kind();
-  if (kind.ends_with("List")) kind.resize(kind.size() - 4);
-  for (const auto entry : api::edit<api::metav1::PartialObjectMetadataList>(doc).items().items()) {
-    if (entry.view().api_version().empty()) entry.set_api_version(list.api_version());
-    if (entry.view().kind().empty()) entry.set_kind(kind);
-    out.items.push_back(api::Object::make(entry.json()));
-  }
-  co_return out;
+  co_return list_from_document(std::move(doc));
 }
 
 Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOptions options) {

@@ -28,7 +28,8 @@ class AggregatedClient final : public client::Client {
   Task<std::vector<Result<client::ObjectPtr>>> batch(std::vector<client::Write> writes) override;
 
  private:
-  bool is_aggregated(const client::Ref& ref) const;
+  bool needs_api_server(const client::Ref& ref) const;
+  Task<Result<client::ObjectPtr>> write_one(client::Write write);
 
   registry::Registry& registry_;
   registry::DirectClient direct_;

@@ -108,10 +108,10 @@ Task<Result<api::Value>> LoopbackClient::get(std::string path, Query query) cons
   co_return exchange.document();
 }
 
-Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string path,
-                                              api::Value body) const {
-  http::Request request = make_request(method, std::move(path), {});
-  request.headers.add("Content-Type", "application/json");
+Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string path, Query query,
+                                              api::Value body, std::string content_type) const {
+  http::Request request = make_request(method, std::move(path), std::move(query));
+  request.headers.add("Content-Type", std::move(content_type));
   request.body = api::to_json(body);
   BufferedExchange exchange;
   co_await handler_.handle(std::move(request), exchange);

@@ -19,8 +19,9 @@ class LoopbackClient {
 
   // GETs an unescaped path and parses the response. A non-2xx response becomes an Error.
   Task<Result<api::Value>> get(std::string path, Query query) const;
-  // Sends `body` as JSON.
-  Task<Result<api::Value>> send(http::Method method, std::string path, api::Value body) const;
+  // Sends `body` as JSON, which is also YAML.
+  Task<Result<api::Value>> send(http::Method method, std::string path, Query query, api::Value body,
+                                std::string content_type = "application/json") const;
 
   // Waits for a watch's first output and returns it as whole lines.
   Task<Result<std::string>> first_lines(std::string path, Query query) const;
