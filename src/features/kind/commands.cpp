@@ -16,7 +16,7 @@
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/user_kubeconfig.hpp"
-#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/commands/cluster_images.hpp"
 #include "translate.hpp"
 
 namespace skiff::kind {
@@ -28,25 +28,6 @@ using Words = std::vector<std::string>;
 
 constexpr const char* kKindVersion = "0.33.0";  // whose commands and configuration these are
 constexpr std::size_t kAny = CommandLine::kUnlimited;
-
-// While it exists, what is written to one of the standard streams goes to the descriptor `to`.
-class Redirection {
- public:
-  Redirection(int stream, int to) : stream_(stream), saved_(::fcntl(stream, F_DUPFD_CLOEXEC, 3)) {
-    std::fflush(nullptr);
-    if (saved_) ::dup2(to, stream);
-  }
-  Redirection(const Redirection&) = delete;
-  Redirection& operator=(const Redirection&) = delete;
-  ~Redirection() {
-    std::fflush(nullptr);
-    if (saved_) ::dup2(saved_.get(), stream_);
-  }
-
- private:
-  int stream_;
-  UniqueFd saved_;
-};
 
 // One run of a command, with the flags that all have.
 class Invocation {
@@ -86,13 +67,6 @@ class Invocation {
   std::string name_;
   bool quiet_ = false;
 };
-
-// Runs a command of skiff, whose output is not for the script.
-Result<int> run_skiff(cmdutil::CommandMain main, Words args) {
-  const Redirection to_standard_error(STDOUT_FILENO, STDERR_FILENO);
-  CommandLine line("kind", std::move(args));
-  return main(line);
-}
 
 // Other local clusters do not exist for these commands, so that none is deleted with --all.
 bool is_of_kind(const LocalCluster& cluster) {
@@ -189,8 +163,7 @@ Result<int> create_cluster_main(Invocation& call) {
         fmt::format("node(s) already exist for a cluster with the name \"{}\"", name));
   SKIFF_TRY(localcluster::ClusterDescription description, translate(std::move(config)));
   print_err("Creating cluster \"{}\" ...\n", name);
-  const Redirection to_standard_error(STDOUT_FILENO, STDERR_FILENO);
-  SKIFF_CHECK(localcluster::create_cluster(std::move(description), kubeconfig, wait));
+  SKIFF_CHECK(localcluster::create_cluster(std::move(description), kubeconfig, wait, stderr));
   SKIFF_CHECK(set_context(name, kubeconfig));  // skiff up only warns if it cannot
   return 0;
 }
@@ -206,7 +179,7 @@ Result<int> delete_named(const std::string& name) {
   for (const cmdutil::AddedContext& added : settings.contexts) {
     if (::access(added.kubeconfig.c_str(), F_OK) != 0) continue;
     (void)cmdutil::change_kubeconfig(added.kubeconfig,
-                                     [&](api::Value& config) {  // down reports errors
+                                     [&](api::Value& config) {  // the deletion reports errors
                                        const auto own = cluster->read_kubeconfig();
                                        if (!own || !cmdutil::is_current_cluster(config, *own))
                                          return false;
@@ -214,7 +187,9 @@ Result<int> delete_named(const std::string& name) {
                                        return true;
                                      });
   }
-  return run_skiff(localcluster::down_main, {"--yes", name});
+  SKIFF_CHECK(localcluster::delete_cluster(*cluster));
+  print_err("Cluster \"{}\" deleted.\n", name);
+  return 0;
 }
 
 Result<int> delete_cluster_main(Invocation& call) {
@@ -311,8 +286,7 @@ Result<int> export_logs_main(Invocation& call) {
   return 0;
 }
 
-// `verb` is that of `skiff image`.
-Result<int> load_images(Invocation& call, const char* verb) {
+Result<int> load_images(Invocation& call, commands::ImageSource kind) {
   call.add_name_flag();
   const auto& nodes = call.line.value<Words>(
       "nodes", {}, "NODE,...", "accepted; all nodes of a cluster share the loaded images");
@@ -326,8 +300,10 @@ Result<int> load_images(Invocation& call, const char* verb) {
   }
   if (!nodes.empty() && (!known || nodes.size() < known->size()))
     print_err("warning: --nodes has no effect: all nodes share the loaded images\n");
-  for (const std::string& source : sources)
-    SKIFF_CHECK(run_skiff(commands::image_main, {verb, "--cluster", name, "--", source}));
+  for (const std::string& source : sources) {
+    SKIFF_TRY(const Words images, commands::add_images({.cluster = name}, kind, source));
+    for (const std::string& image : images) print_err("{}\n", image);
+  }
   return 0;
 }
 
@@ -354,9 +330,9 @@ constexpr Verb kVerbs[] = {
     {"export kubeconfig", "", "add a cluster's context to your kubeconfig", export_kubeconfig_main},
     {"export logs", " [DIR]", "copy the logs of a cluster and its pods", export_logs_main},
     {"load docker-image", " IMAGE...", "copy images from Docker or Podman",
-     [](Invocation& call) { return load_images(call, "load"); }},
+     [](Invocation& call) { return load_images(call, commands::ImageSource::engine); }},
     {"load image-archive", " FILE...", "import image archives",
-     [](Invocation& call) { return load_images(call, "import"); }},
+     [](Invocation& call) { return load_images(call, commands::ImageSource::archive); }},
     {"version", "", "print the version of kind that skiff follows", version_main}};
 
 std::string usage_line(const Verb& verb) {

@@ -79,8 +79,9 @@ Result<void> load_foreign_file(UpArguments& a, const ClusterFileFormat& format,
 }
 
 Result<void> create_cluster(ClusterDescription description, const std::string& kubeconfig,
-                            Duration wait) {
+                            Duration wait, std::FILE* output) {
   UpArguments a;
+  a.output = output;
   a.must_be_new = true;
   a.kubeconfig = kubeconfig;
   SKIFF_CHECK(add_description(a, std::move(description)));

@@ -13,6 +13,7 @@ Result<int> pause_main(cmdutil::CommandLine& line);
 Result<int> resume_main(cmdutil::CommandLine& line);
 Result<int> stop_main(cmdutil::CommandLine& line);
 Result<int> start_main(cmdutil::CommandLine& line);
+Result<int> down_main(cmdutil::CommandLine& line);
 Result<int> save_main(cmdutil::CommandLine& line);
 Result<int> reset_main(cmdutil::CommandLine& line);
 Result<int> clone_main(cmdutil::CommandLine& line);

@@ -107,27 +107,6 @@ Result<void> stop(const cmdutil::LocalCluster& cluster) {
   return stop_supervisor(cluster, SIGTERM);
 }
 
-Result<void> down(const cmdutil::LocalCluster& cluster) {
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
-  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
-  SKIFF_CHECK(
-      stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
-  const auto cluster_kubeconfig = cluster.read_kubeconfig();
-  // The contexts go first: only the cluster's files show which entries are its own.
-  Result<void> result;
-  for (const cmdutil::AddedContext& added : std::exchange(settings.contexts, {})) {
-    const Result<void> removed = cluster_kubeconfig
-                                     ? cmdutil::unmerge_kubeconfig(added, *cluster_kubeconfig)
-                                     : cluster_kubeconfig.error();
-    if (result && !removed)
-      result = annotate(removed.error(), "failed to remove context " + added.name);
-  }
-  (void)cluster.save(settings);  // for a later attempt; deleting must also work on a full disk
-  Staging::remove_abandoned(cluster);
-  SKIFF_CHECK(remove_cluster(cluster));
-  return result;
-}
-
 bool has_context_in(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig) {
   const auto is_same_file = [&](const std::string& file) {
     std::error_code ec;
@@ -233,14 +212,21 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   return out;
 }
 
+std::string name_and_directory(const cmdutil::LocalCluster& cluster) {
+  return fmt::format("the cluster \"{}\" in {}", cluster.name(), cluster.directory());
+}
+
+Result<void> check_may_delete(const cmdutil::LocalCluster& cluster) {
+  if (!belongs_to_sudo_user(cluster)) return {};
+  return Error{Code::forbidden, name_and_directory(cluster) +
+                                    " does not belong to root; run this command without sudo"};
+}
+
 Result<void> confirm_down(const Selection& selection) {
   std::vector<std::string> targets;
   for (const cmdutil::LocalCluster& cluster : selection.clusters) {
-    const std::string target = "the cluster \"" + cluster.name() + "\" in " + cluster.directory();
-    if (belongs_to_sudo_user(cluster)) {
-      return Error{Code::forbidden,
-                   target + " does not belong to root; run this command without sudo"};
-    }
+    SKIFF_CHECK(check_may_delete(cluster));
+    const std::string target = name_and_directory(cluster);
     targets.push_back(has_save(cluster) ? target + " and its saved state" : target);
   }
   if (targets.empty() || selection.yes) return {};
@@ -262,6 +248,28 @@ Result<int> run_on_clusters(cmdutil::CommandLine& line, const char* usage, const
 }
 
 }  // namespace
+
+Result<void> delete_cluster(const cmdutil::LocalCluster& cluster) {
+  SKIFF_CHECK(check_may_delete(cluster));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_CHECK(
+      stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
+  const auto cluster_kubeconfig = cluster.read_kubeconfig();
+  // The contexts go first: only the cluster's files show which entries are its own.
+  Result<void> result;
+  for (const cmdutil::AddedContext& added : std::exchange(settings.contexts, {})) {
+    const Result<void> removed = cluster_kubeconfig
+                                     ? cmdutil::unmerge_kubeconfig(added, *cluster_kubeconfig)
+                                     : cluster_kubeconfig.error();
+    if (result && !removed)
+      result = annotate(removed.error(), "failed to remove context " + added.name);
+  }
+  (void)cluster.save(settings);  // for a later attempt; deleting must also work on a full disk
+  Staging::remove_abandoned(cluster);
+  SKIFF_CHECK(remove_cluster(cluster));
+  return result;
+}
 
 Result<int> ls_main(cmdutil::CommandLine& line) {
   cmdutil::OutputFlag output;
@@ -320,7 +328,7 @@ Result<int> down_main(cmdutil::CommandLine& line) {
   const std::string before = current_context();
   Result<int> code = run_on_clusters(
       line, "usage: skiff down [NAME...]      delete a local cluster and all its data", "deleted",
-      down, LifecycleAction::remove);
+      delete_cluster, LifecycleAction::remove);
   const std::string now = current_context();
   if (now == before) return code;
   if (now.empty() || now == cmdutil::kNoContext) {

@@ -36,7 +36,7 @@
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
-#include "skiff/program/commands/commands.hpp"
+#include "skiff/program/commands/cluster_images.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
 #include "skiff/program/server/options.hpp"
 #include "up_arguments.hpp"
@@ -292,30 +292,31 @@ bool has_kubectl() {
 }
 
 // Prints how to access the cluster and suggests next steps.
-void print_next_steps(const cmdutil::LocalCluster& cluster,
+void print_next_steps(std::FILE* out, const cmdutil::LocalCluster& cluster,
                       const cmdutil::LocalClusterSettings& settings) {
   if (cmdutil::in_container_image()) {  // the host's ports and the container's name are unknown
-    print_out(
-        "Kubeconfig: docker cp CONTAINER:{} kubeconfig\n"
-        "Ports in the container: API {}, registry {}; skiff ls shows the others.\n",
-        settings.contexts.back().kubeconfig, settings.port, settings.registry_port);
+    print_to(out,
+             "Kubeconfig: docker cp CONTAINER:{} kubeconfig\n"
+             "Ports in the container: API {}, registry {}; skiff ls shows the others.\n",
+             settings.contexts.back().kubeconfig, settings.port, settings.registry_port);
     return;
   }
-  print_out("{} now uses this cluster (context {} in {}).\n",
-            has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
-            settings.contexts.back().name, settings.contexts.back().kubeconfig);
+  print_to(out, "{} now uses this cluster (context {} in {}).\n",
+           has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
+           settings.contexts.back().name, settings.contexts.back().kubeconfig);
   for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != "ingress:http") continue;
     const std::string number = port.address.substr(port.address.find(':'));
     const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
-    print_out("Ingress: http://{}{}    ", on_localhost ? "NAME.localhost" : settings.address,
-              number == ":80" ? "" : number);
+    print_to(out, "Ingress: http://{}{}    ", on_localhost ? "NAME.localhost" : settings.address,
+             number == ":80" ? "" : number);
   }
-  print_out("Registry: localhost:{}\n", settings.registry_port);
+  print_to(out, "Registry: localhost:{}\n", settings.registry_port);
   for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != kServiceProxyName) continue;
-    print_out("Services: http://NAME.NAMESPACE.svc.localhost{}    or: skiff connect -- COMMAND\n",
-              port.address.substr(port.address.find(':')));
+    print_to(out,
+             "Services: http://NAME.NAMESPACE.svc.localhost{}    or: skiff connect -- COMMAND\n",
+             port.address.substr(port.address.find(':')));
   }
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cmdutil::sudo_user() ? "sudo " : "";
@@ -323,8 +324,8 @@ void print_next_steps(const cmdutil::LocalCluster& cluster,
     prefix += "SKIFF_CLUSTERS=" + cmdutil::shell_word(cmdutil::clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
-  print_out("Dashboard: skiff open {}    Demo: skiff tour    Delete: {}skiff down {}\n", name,
-            prefix, name);
+  print_to(out, "Dashboard: skiff open {}    Demo: skiff tour    Delete: {}skiff down {}\n", name,
+           prefix, name);
 }
 
 Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
@@ -435,21 +436,22 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   }
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
   const Result<void> merged = cmdutil::merge_kubeconfig(cluster, settings, requested.kubeconfig);
+  std::FILE* const out = requested.output;
   const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
-  print_out("Cluster \"{}\" is {}: {} node{}, after {:.2f} s.\n", cluster.name(),
-            ready && goal.stage == NodeStage::ready ? "ready" : "running", settings.nodes,
-            settings.nodes == 1 ? "" : "s", seconds);
+  print_to(out, "Cluster \"{}\" is {}: {} node{}, after {:.2f} s.\n", cluster.name(),
+           ready && goal.stage == NodeStage::ready ? "ready" : "running", settings.nodes,
+           settings.nodes == 1 ? "" : "s", seconds);
   if (goal.stage == NodeStage::registered && !requested.wait)
-    print_out("Its nodes become ready once a CNI plugin is installed.\n");
-  if (is_new) print_out("{}", unavailable_features());
+    print_to(out, "Its nodes become ready once a CNI plugin is installed.\n");
+  if (is_new) print_to(out, "{}", unavailable_features());
   for (const std::string& line : range_overlaps(settings)) {
     print_err("warning: {}\n", line);
   }
   if (!merged) {
-    print_out("{}\nUse it with: export KUBECONFIG={}\n", merged.error().message,
-              cluster.kubeconfig());
+    print_to(out, "{}\nUse it with: export KUBECONFIG={}\n", merged.error().message,
+             cluster.kubeconfig());
   } else {
-    print_next_steps(cluster, settings);
+    print_next_steps(out, cluster, settings);
   }
   if (!ready) co_return unavailable(ready.error().message + log_line);
   co_return Result<void>();
@@ -460,10 +462,11 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
 Result<int> bring_up(const UpArguments& requested, const ClusterLock* held) {
   SKIFF_CHECK(cmdutil::run_task([&](Env env) { return up(env, requested, held); }));
   for (const std::string& image : requested.images) {
-    const char* verb = image.starts_with('/') ? "import" : "load";
-    cmdutil::CommandLine line("skiff image", {verb, "--cluster", requested.name, "--", image});
-    const Result<int> loaded = commands::image_main(line);
-    if (!loaded) return annotate(loaded.error(), "--images " + image);
+    using enum commands::ImageSource;
+    const auto names = commands::add_images({.cluster = requested.name},
+                                            image.starts_with('/') ? archive : engine, image);
+    if (!names) return annotate(names.error(), "--images " + image);
+    for (const std::string& name : *names) print_to(requested.output, "{}\n", name);
   }
   return 0;
 }

@@ -1,6 +1,7 @@
 // The flags and the cluster file of `skiff up`, and how they change a cluster's settings.
 #pragma once
 
+#include <cstdio>
 #include <optional>
 #include <set>
 #include <string>
@@ -27,6 +28,7 @@ struct UpArguments {
   // The values of those flags, with absolute paths.
   cmdutil::LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives
+  std::FILE* output = stdout;       // for the result and the next steps
 };
 
 // Reads the command line and then the cluster file.

@@ -461,7 +461,24 @@ Task<Result<void>> run_image_command(Env env, Arguments args) {
   co_return Result<void>();
 }
 
+Task<Result<void>> collect_names(Env env, Arguments args, std::vector<std::string>* names) {
+  SKIFF_CO_TRY(const ImageList result, co_await execute_image_command(env, args));
+  for (const runtime::Image& image : result.items)
+    std::ranges::move(names_to_report(args, image), std::back_inserter(*names));
+  co_return Result<void>();
+}
+
 }  // namespace
+
+Result<std::vector<std::string>> add_images(const cmdutil::ClusterSelector& cluster,
+                                            ImageSource kind, const std::string& source) {
+  Arguments args;
+  args.cluster = cluster;
+  args.positional = {kind == ImageSource::engine ? "load" : "import", source};
+  std::vector<std::string> names;
+  SKIFF_CHECK(cmdutil::run_task([&](Env env) { return collect_names(env, args, &names); }));
+  return names;
+}
 
 Result<int> image_main(cmdutil::CommandLine& line) {
   Arguments parsed;

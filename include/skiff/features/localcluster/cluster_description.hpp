@@ -1,12 +1,13 @@
 // How another feature describes, creates and deletes local clusters. All functions block.
 #pragma once
 
+#include <cstdio>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "skiff/api/version.hpp"
-#include "skiff/program/cmdutil/command_line.hpp"
+#include "skiff/lib/base/clock.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
@@ -38,16 +39,18 @@ class ClusterFileFormat {
                                               const Overrides& overrides) const = 0;
 };
 
-// Acts and prints as `skiff up --kubeconfig KUBECONFIG` ("": without that flag), but fails with
-// already_exists if the cluster exists. `wait` can only extend the usual wait for the nodes.
+// Acts as `skiff up --kubeconfig KUBECONFIG` ("": without that flag), but fails with already_exists
+// if the cluster exists. `wait` can only extend the usual wait for the nodes. Prints the result and
+// the next steps to `output`, and warnings to standard error.
 Result<void> create_cluster(ClusterDescription description, const std::string& kubeconfig,
-                            Duration wait);
+                            Duration wait, std::FILE* output);
 
 // The URL of the API server on the first node, which containers and the pods of other clusters
 // reach. Fails unless the cluster runs, and the host has a route to it.
 Result<std::string> node_api_url(const cmdutil::LocalCluster& cluster);
 
-// `skiff down`.
-Result<int> down_main(cmdutil::CommandLine& line);
+// Stops the cluster, and deletes its files and its kubeconfig entries without asking. Under sudo,
+// fails with forbidden for a cluster of the invoking user.
+Result<void> delete_cluster(const cmdutil::LocalCluster& cluster);
 
 }  // namespace skiff::localcluster

@@ -7,9 +7,18 @@
 
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/node/runtime/images.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/program/cmdutil/cluster_selector.hpp"
 
 namespace skiff::commands {
+
+enum class ImageSource : std::uint8_t {
+  engine,   // an image's name in Docker or Podman, as for `skiff image load`
+  archive,  // the path of a file, or "-" for standard input, as for `skiff image import`
+};
+
+// Copies images to the nodes of `cluster`, and returns their names. Blocks.
+Result<std::vector<std::string>> add_images(const cmdutil::ClusterSelector& cluster,
+                                            ImageSource kind, const std::string& source);
 
 // Which images to remove, if no container uses them. Built-in images are never removed.
 enum class PruneScope : std::uint8_t {
