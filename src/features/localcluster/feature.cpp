@@ -3,6 +3,7 @@
 
 #include "commands.hpp"
 #include "image_cache.hpp"
+#include "node_options.hpp"
 #include "supervisor.hpp"
 
 namespace skiff::localcluster {
@@ -45,6 +46,11 @@ class LocalClusterFeature final : public Feature {
         {"keep", supervisor_main, Command::Section::hidden, "",
          Command::Invocation::helper_process}};
   }
+
+  void configure_server(server::ServerOptions& options) const override {
+    set_server_options(options);
+  }
+  void configure_node(agent::WorkerOptions& options) const override { set_node_options(options); }
 };
 
 }  // namespace

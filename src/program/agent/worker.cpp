@@ -9,11 +9,8 @@
 
 #include "balancer_ports.hpp"
 #include "image_preload.hpp"
-#include "loopback_network.hpp"
 #include "skiff/api/wellknown/autonomous_node.hpp"
 #include "skiff/api/wellknown/cluster_versions.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
-#include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/supervisor.hpp"
@@ -26,7 +23,6 @@
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/scrubber.hpp"
@@ -303,12 +299,9 @@ void Worker::create_kubelet() {
   const Env env = component_env(env_, "kubelet");
   const ComponentScope scope(env);
   network::PodNetwork* network = pod_network();
-  const auto& labels = options_.kubelet.node_labels;
-  const auto label = labels.find(wellknown::kLoopbackAddress);
-  if (const auto address = IpAddress::parse(label == labels.end() ? "" : label->second);
-      address && network != nullptr) {
-    if (!loopback_network_) loopback_network_ = make_loopback_network(env_, *network, *address);
-    network = loopback_network_.get();
+  if (options_.wrap_pod_network && network != nullptr) {
+    if (!wrapped_network_) wrapped_network_ = options_.wrap_pod_network(env_, *network);
+    network = wrapped_network_.get();
   }
   if (component_pods_ && network != nullptr) {
     component_pods_->set_network(*std::exchange(network, component_pods_.get()));
@@ -488,7 +481,6 @@ Task<Result<void>> Worker::make_kubelet(const joining::KubeletIdentity& identity
   // The kubelet would create them without a record. It reports a failure for each pod.
   (void)sys::create_host_directories(o.log_dir);
   (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
-  o.always_keep_last_image = o.node_labels.contains(wellknown::kLocalCluster);
   o.reuse_last_image = o.autonomous || !node_.agent || o.always_keep_last_image;
   const Result<void> limited = co_await runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
   if (!limited)

@@ -188,6 +188,7 @@ Result<void> WorkerOptions::check(const daemon::NodeOptions& node) const {
 }
 
 Result<void> WorkerOptions::load_files(const daemon::NodeOptions& node) {
+  for (const auto& feature : node.features) feature->configure_node(*this);
   if (node.disabled("kubelet")) return {};
   kubelet.cluster_dns = kubelet.cluster_domain = kFromCluster;
   if (cni.plugin_dirs.empty()) cni.plugin_dirs = WorkerOptions().cni.plugin_dirs;

@@ -13,7 +13,6 @@
 #include "leader.hpp"
 #include "served_api.hpp"
 #include "skiff/api/client/strand_client.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
@@ -56,14 +55,9 @@ namespace {
 
 constexpr Duration kDatabaseRetryDelay = 1min;
 
-bool is_in_local_cluster(const ServerOptions& options) {
-  return std::ranges::count(options.worker.labels, wellknown::kLocalCluster,
-                            &daemon::KeyValue::key) != 0;
-}
-
 // Blocks.
 bool has_static_pods(const ServerOptions& options) {
-  if (options.node.disabled("kubelet") || is_in_local_cluster(options)) return false;
+  if (options.node.disabled("kubelet") || !options.static_pods_without_database) return false;
   return !files::list_or_empty(options.worker.kubelet.static_pods).empty();
 }
 
@@ -97,6 +91,7 @@ agent::WorkerAddresses choose_node_ips(daemon::NodeOptions& node) {
 Result<HostChoices> prepare_start(ServerOptions& options) {
   daemon::NodeOptions& node = options.node;
   const membership::Options& state = options.membership;
+  for (const auto& feature : node.features) feature->configure_server(options);
   SKIFF_CHECK(membership::assume_release(options.release));
   SKIFF_CHECK(state.encryption.check_resources());
   SKIFF_CHECK(options.load_files());
@@ -113,8 +108,6 @@ Result<HostChoices> prepare_start(ServerOptions& options) {
   for (const auto& feature : node.features) {
     SKIFF_CHECK(feature->add_controllers(node, options.controllers.additional));
   }
-  // The supervisor of a local cluster is its load balancer controller.
-  if (is_in_local_cluster(options)) options.controllers.disabled.insert("service-lb");
   if (::access((node.data_dir + "/pki").c_str(), F_OK) != 0) {
     SKIFF_CHECK(daemon::check_port_is_free(node.bind_address, node.https_port, "--https-port"));
   }
@@ -200,7 +193,7 @@ class Server {
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
     if (options_.membership.cluster_reset) co_return Result<void>();
-    scope.only_copy &= scope.node && datastore_.has_database() && !is_in_local_cluster(options_);
+    scope.only_copy &= scope.node && datastore_.has_database() && !options_.state_is_disposable;
     scrubber_ = &exits_.make<daemon::Scrubber>(env_, node_, Feature::Role::server, supervision_);
     add_datastore_files(*scrubber_, datastore_);
     exits_.defer_task("the scrubber", [this] { return scrubber_->finish(); });

@@ -136,6 +136,17 @@ struct Options {
   bool reuse_last_image = false;
   // A container restarts with the image that it ran last even if its pull policy is Always.
   bool always_keep_last_image = false;
+  // Other nodes and programs run on this machine, so the node's CPU and memory usage is that of its
+  // own processes and pods.
+  bool shares_host = false;
+  // Other nodes use this node's imported images in place, so garbage collection leaves those alone.
+  bool shares_imported_images = false;
+  // The data directories of all nodes have one parent and the names of their nodes, so pods can use
+  // another node's local-path volume if that is marked as shared.
+  bool shares_storage = false;
+  // The kubelet creates its Node again after a deletion. Otherwise, the deletion gives the name to
+  // another machine.
+  bool registers_after_deletion = false;
   // The cluster has no skiff servers, so the node has only the permissions of upstream's kubelet.
   // It then has no local-path volumes, and does not exchange image layers with other nodes.
   bool upstream_cluster = false;

@@ -122,8 +122,8 @@ class Worker {
   std::unique_ptr<network::Network> network_;
   std::unique_ptr<network::ExtensibleNetwork> extensible_network_;  // in front of network_
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
-  std::unique_ptr<network::PodNetwork> cri_network_;       // a CRI runtime calls the plugins itself
-  std::unique_ptr<network::PodNetwork> loopback_network_;  // in a rootless local cluster
+  std::unique_ptr<network::PodNetwork> cri_network_;      // a CRI runtime calls the plugins itself
+  std::unique_ptr<network::PodNetwork> wrapped_network_;  // of WorkerOptions::wrap_pod_network
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<network::HostFirewall> firewall_;

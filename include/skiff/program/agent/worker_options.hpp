@@ -29,6 +29,9 @@ struct WorkerOptions {
   proxy::Options proxy;
   network::CniOptions cni;
   runtime::ImageOptions images;
+  // If set, returns what the kubelet attaches pods to in place of `network`, which outlives it.
+  std::function<std::unique_ptr<network::PodNetwork>(Env env, network::PodNetwork& network)>
+      wrap_pod_network;
 
   std::vector<daemon::KeyValue> labels;
   std::optional<ProxyMode> proxy_mode;  // empty: detected
@@ -46,7 +49,8 @@ struct WorkerOptions {
   void add_flags(cmdutil::Flags& flags);
   // Checks combinations of flags.
   Result<void> check(const daemon::NodeOptions& node) const;
-  // Applies the files to `kubelet` and `images`. Flags take precedence. Call once. Blocks.
+  // Calls Feature::configure_node(), and applies the files to `kubelet` and `images`. Flags take
+  // precedence over the files. Call once. Blocks.
   Result<void> load_files(const daemon::NodeOptions& node);
 };
 

@@ -14,6 +14,7 @@
 namespace skiff {
 
 // clang-format off
+namespace agent { struct WorkerOptions; }
 namespace api { class Value; }
 namespace apiserver { struct Options; }
 namespace cmdutil { class CommandLine; class Flags; struct StatusWarning; }
@@ -22,6 +23,7 @@ namespace membership { class Encryption; struct Identity; }
 namespace daemon { class Scrubber; struct NodeOptions; }
 namespace registry { class AdmissionPlugin; class Registry; struct Extensions; }
 namespace scheduler { struct Options; }
+namespace server { struct ServerOptions; }
 // clang-format on
 
 // An instance holds the values of its flags, so each NodeOptions has instances of its own. All
@@ -76,7 +78,7 @@ class Feature {
     // False: it calls no node, pod, webhook or aggregated API server, and marks none as failed.
     bool reaches_cluster = true;
     // The state is meant to last, and only this server's database has it, unless other Raft members
-    // do; see membership::is_only_member(). False for a local cluster.
+    // do; see membership::is_only_member().
     bool only_copy = true;
   };
 
@@ -110,6 +112,8 @@ class Feature {
 
   // A server's startup, in this order.
 
+  // Sets options of the server that have no flag. The flags have been read, but no file has.
+  virtual void configure_server(server::ServerOptions& /*options*/) const {}
   // Checks the files that the flags name. The data directory has not been changed yet.
   virtual Result<void> check_files() const { return {}; }
   // Turns parts of the server off, never on. A command that runs a special server does so with a
@@ -162,6 +166,9 @@ class Feature {
   // Selects the Nodes for which this feature stands in (wellknown/virtual_node.hpp); null: none.
   // Called once, when the feature is registered.
   virtual NodePredicate virtual_nodes() const { return nullptr; }
+  // Sets options of the node components that have no flag. The flags have been read, but neither
+  // the KubeletConfiguration nor the registries file has.
+  virtual void configure_node(agent::WorkerOptions& /*options*/) const {}
   // Adds controllers that run on every node, with the node's credentials. Their `account` is
   // unused, and their Context has no EventRecorder.
   virtual void add_node_controllers(const daemon::NodeOptions& /*options*/,

@@ -36,6 +36,10 @@ struct ServerOptions {
   std::string write_kubeconfig;           // a second copy; DATA_DIR/kubeconfig is always written
   std::optional<mode_t> kubeconfig_mode;  // of that copy
   std::optional<gid_t> kubeconfig_group;
+  // These have no flags. See Feature::configure_server().
+  bool state_is_disposable = false;  // turns Feature::ServerScope::only_copy off
+  // A server that cannot open its database still runs its static pods, and does not exit.
+  bool static_pods_without_database = true;
 
   void add_flags(cmdutil::Flags& flags);
   // Reads and checks the files that the flags name. Call once. Blocks.

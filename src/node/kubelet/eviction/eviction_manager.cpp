@@ -6,7 +6,6 @@
 
 #include "common/operation_metrics.hpp"
 #include "common/pod.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/kubelet/pod_images.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
@@ -386,8 +385,6 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted,
     }
   }
   const auto is_used = [&](const std::string& name) { return in_use.contains(name); };
-  // Containers on the other nodes of a local cluster may use this node's imported images.
-  const bool shares_imports = options_.node_labels.contains(wellknown::kLocalCluster);
   const auto known = std::exchange(image_records_, {});
   std::multimap<std::pair<TimePoint, TimePoint>, runtime::Image> unused;
   for (const runtime::Image& image : *images) {
@@ -396,7 +393,8 @@ Task<std::uint64_t> EvictionManager::free_images(std::uint64_t wanted,
     if (is_used(image.id) || std::ranges::any_of(image.digests, is_used)) record.last_used = now;
     if (record.last_used == now || now - record.first_seen < kImageMinimumGcAge) continue;
     // Keep imported images, which cannot be pulled again, for as long as they have a name.
-    if (image.pinned || !(runtime::is_pulled(image) || (image.replaced && !shares_imports)))
+    if (image.pinned ||
+        !(runtime::is_pulled(image) || (image.replaced && !options_.shares_imported_images)))
       continue;
     unused.emplace(std::pair(record.last_used, record.first_seen), image);
   }

@@ -13,7 +13,6 @@
 #include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/version.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/node_metadata.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -497,8 +496,7 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
     co_return revision < std::exchange(node_revision_, revision);
   }
   if (node.error().code != Code::not_found) co_return false;
-  // Elsewhere, deleting a Node gives its name to another machine.
-  if (options_.node_labels.contains(wellknown::kLocalCluster)) co_return true;
+  if (options_.registers_after_deletion) co_return true;
   if (existed_at_ == 0) co_return false;
   // A restore or a reset makes the revisions jump (store/history_fork.hpp). Missing history would
   // prove nothing: it expires, and a server that has just joined has none.

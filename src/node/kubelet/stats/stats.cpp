@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include "eviction/storage_limits.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -126,7 +125,7 @@ void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> ou
 
 Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
   runtime::Usage out;
-  if (!options_.node_labels.contains(wellknown::kLocalCluster)) {
+  if (!options_.shares_host) {
     out = runtime::Usage{co_await env_.blocking->run(read_host_counters), {}};
     out.cpu_nanoseconds = host.cpu_nanoseconds;
     out.memory_usage = host.memory_used;

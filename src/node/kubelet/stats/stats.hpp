@@ -78,7 +78,7 @@ class StatsProvider {
   // Also adds their sum, as the system container "pods".
   Task<void> add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
                            bool only_cpu_and_memory);
-  // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.
+  // The node's CPU and memory usage. It is that of `host`, except with Options::shares_host.
   // Empty if unknown.
   Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
   void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,

@@ -8,7 +8,6 @@
 
 #include "common/node_policy.hpp"
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -107,13 +106,12 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
     return CString::from(wellknown::volume_path(volume.spec()), "the path");
   std::filesystem::path storage = storage_dir_of(options, volume);
   if (const auto& owner = volume.labels()[kNode]; owner != options.node_name) {
-    const bool shared = options.node_labels.contains(wellknown::kLocalCluster) &&
-                        volume.annotations().contains(wellknown::local_path::kShared);
+    const bool shared =
+        options.shares_storage && volume.annotations().contains(wellknown::local_path::kShared);
     if (!shared || !is_file_name(owner)) {
       return invalid(
           fmt::format("volume {} belongs to node \"{}\" (label {})", volume.name(), owner, kNode));
     }
-    // The data directories of a local cluster have one parent, and the names of their nodes.
     if (storage == options.storage_dir)
       storage = storage.parent_path().parent_path() / owner.view() / storage.filename();
   }

@@ -113,7 +113,7 @@ TEST_CASE("node checks: only its own local-path volumes, at a path that it deriv
   CHECK(node.started().mounts[0].host_path == node.options.storage_dir + "/pv");
 
   CheckingNode local(kClaim);
-  local.options.node_labels["skiff.io/local-cluster"] = "dev";
+  local.options.shares_storage = true;
   local.bind("", provisioned_on("n2", "skiff.io/shared: '', "));
   CHECK(local.started().mounts[0].host_path == local.directory.path + "/n2/storage/pv");
 }

@@ -6,7 +6,7 @@
 #include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
 
-namespace skiff::agent {
+namespace skiff::localcluster {
 namespace {
 
 // The route only makes the kernel choose the pod's address as the source. It is in the table
@@ -88,4 +88,4 @@ std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::Pod
                                            network_of({address, wellknown::kLocalNetworkLength}));
 }
 
-}  // namespace skiff::agent
+}  // namespace skiff::localcluster

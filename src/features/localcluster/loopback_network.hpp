@@ -7,10 +7,10 @@
 #include "skiff/lib/base/env.hpp"
 #include "skiff/node/network/pod_network.hpp"
 
-namespace skiff::agent {
+namespace skiff::localcluster {
 
 // `address` is any of those addresses. `network` outlives the result.
 std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network,
                                                            const IpAddress& address);
 
-}  // namespace skiff::agent
+}  // namespace skiff::localcluster
