@@ -1,10 +1,10 @@
 // The feature of local clusters: `skiff up` and the commands that manage them.
 #include "skiff/features/localcluster/feature.hpp"
 
-#include "commands.hpp"
-#include "image_cache.hpp"
-#include "node_options.hpp"
-#include "supervisor.hpp"
+#include "cluster/image_cache.hpp"
+#include "commands/commands.hpp"
+#include "nodes/node_options.hpp"
+#include "supervisor/supervisor.hpp"
 
 namespace skiff::localcluster {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <cerrno>
 
-#include "image_cache.hpp"
+#include "cluster/image_cache.hpp"
 #include "saves/layout.hpp"
 #include "saves/saved_cluster.hpp"
 #include "saves/tree_archive.hpp"

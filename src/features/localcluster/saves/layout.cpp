@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <span>
 
+#include "cluster/staging.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/local_cluster.hpp"
-#include "staging.hpp"
 
 namespace skiff::localcluster {
 namespace {

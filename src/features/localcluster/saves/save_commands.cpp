@@ -6,11 +6,12 @@
 #include <csignal>
 #include <set>
 
-#include "commands.hpp"
-#include "host_files.hpp"
-#include "image_cache.hpp"
-#include "node_config.hpp"
-#include "node_readiness.hpp"
+#include "cluster/image_cache.hpp"
+#include "commands/commands.hpp"
+#include "commands/up_arguments.hpp"
+#include "nodes/host_files.hpp"
+#include "nodes/node_config.hpp"
+#include "nodes/node_readiness.hpp"
 #include "saves/copy_settings.hpp"
 #include "saves/layout.hpp"
 #include "saves/saved_cluster.hpp"
@@ -32,7 +33,6 @@
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/cmdutil/user_kubeconfig.hpp"
 #include "skiff/storage/store/history_fork.hpp"
-#include "up_arguments.hpp"
 
 namespace skiff::localcluster {
 namespace {

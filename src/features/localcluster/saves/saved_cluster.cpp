@@ -13,9 +13,10 @@
 #include <functional>
 #include <set>
 
-#include "cluster_network.hpp"
-#include "host_ports.hpp"
-#include "image_cache.hpp"
+#include "cluster/image_cache.hpp"
+#include "network/cluster_network.hpp"
+#include "nodes/squash_mount.hpp"
+#include "ports/host_ports.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -35,7 +36,6 @@
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/key_files.hpp"
 #include "skiff/program/server/options.hpp"
-#include "squash_mount.hpp"
 
 namespace skiff::localcluster {
 namespace {

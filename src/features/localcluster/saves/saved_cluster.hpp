@@ -12,9 +12,9 @@
 #include <functional>
 #include <string>
 
+#include "cluster/staging.hpp"
 #include "saves/saved_objects.hpp"
 #include "skiff/lib/base/result.hpp"
-#include "staging.hpp"
 
 namespace skiff::localcluster {
 

@@ -1,5 +1,5 @@
 // On a node of a local cluster, asks its supervisor for the images of the user's Docker or
-// Podman. The protocol is in features/localcluster/engine_images.hpp.
+// Podman. The protocol is in features/localcluster/images/engine_images.hpp.
 #pragma once
 
 #include <functional>

@@ -1,0 +1,49 @@
+// The flags and the cluster file of `skiff up`, and how they change a cluster's settings.
+#pragma once
+
+#include <cstdio>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "cluster/operations.hpp"
+#include "skiff/program/cmdutil/command_line.hpp"
+#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "supervisor/supervisor.hpp"
+
+namespace skiff::localcluster {
+
+struct UpArguments {
+  std::string name = "default";
+  std::string kubeconfig;
+  std::string file;  // what it omits is reset, unless that could give access or lose data
+  bool yes = false;
+  bool image_cache = true;
+  bool create = true;            // false: fail if the cluster does not exist
+  bool must_be_new = false;      // fail with already_exists if it does
+  bool is_new_copy = false;      // it exists, but is deleted like a new one if it fails to start
+  std::optional<Duration> wait;  // for the nodes to be ready; unset: default_wait()
+  std::set<std::string> given;   // names of the flags that were set
+  // The values of those flags, with absolute paths.
+  cmdutil::LocalClusterSettings values;
+  std::vector<std::string> images;  // image names, and absolute paths of archives
+  std::FILE* output = stdout;       // for the result and the next steps
+};
+
+// Reads the command line and then the cluster file.
+Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line);
+
+// The name in a cluster file. Fails if there is none, or if any of the file is not understood.
+Result<std::string> name_in_cluster_file(std::string_view path);
+
+// Returns the settings that the cluster should have. Fails with bad_request if a running cluster
+// would have to be restarted.
+Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
+                                                   const UpArguments& requested);
+
+// Creates, starts or updates the cluster. Returns the exit code 0. In up.cpp.
+// Takes the ClusterLock, unless the caller has it in `held`.
+Result<int> bring_up(const UpArguments& requested, const ClusterLock* held = nullptr);
+
+}  // namespace skiff::localcluster
