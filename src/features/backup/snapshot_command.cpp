@@ -23,7 +23,6 @@
 #include "skiff/program/cmdutil/cluster_status.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/joining/token.hpp"
@@ -54,7 +53,7 @@ struct SnapshotArguments : RestoreRequest {
   std::string verb;
   cmdutil::ClusterSelector cluster;
   cmdutil::OutputFlag output;
-  bool local = false;  // a cluster of skiff up
+  cmdutil::ManagedClusterPtr managed;  // may be null
 };
 
 void print_saved(const SnapshotInfo& info, const std::string& path) {
@@ -162,10 +161,8 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   }
   if (!encryption) co_return encryption.error();
   if (encryption->source != "command") {
-    std::string path = encryption->from;
-    if (arguments.local && path.starts_with(cmdutil::kHostRoot + std::string("/"))) {
-      path.erase(0, std::strlen(cmdutil::kHostRoot));
-    }
+    const std::string path =
+        arguments.managed ? arguments.managed->host_path(encryption->from) : encryption->from;
     SKIFF_CO_TRY(out.encryption, api::read_text_file(path));
     SKIFF_CO_CHECK(annotate(pki::EncryptionKeys::parse(out.encryption), path));
   }
@@ -243,7 +240,7 @@ Task<Result<void>> save(Env env, SnapshotArguments arguments) {
   print_out(
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
-  if (arguments.local) print_out("it has no volumes or images; skiff save includes those\n");
+  if (arguments.managed) print_out("it has no volumes or images; skiff save includes those\n");
   if (!cmdutil::path_exists(arguments.data_dir + "/state.db")) co_return Result<void>();
   // A user who has only the kubeconfig cannot read the keys.
   if (const Result<void> usable = check_local_keys(arguments.data_dir);
@@ -359,16 +356,16 @@ Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
   }
   arguments.data_dir = target.data_dir;
   if (needs_files) arguments.cluster = {"", "", "", target.data_dir};
-  arguments.local = target.local.has_value();
-  if (!target.local) return {};
-  const bool is_running = target.local->supervisor() != 0;
-  if (is_running && !restores) return target.local->require_running();
+  arguments.managed = target.managed;
+  if (!target.managed) return {};
+  const bool is_running = !target.managed->is_stopped();
+  if (is_running && !restores) return target.managed->require_running();
   if (is_running) {
-    const auto& name = target.local->name();
+    const std::string name = target.managed->name();
     return Error{Code::conflict, "the cluster \"" + name + "\" is running; run skiff stop " + name +
                                      ", " + arguments.verb + ", and run skiff start " + name};
   }
-  return target.local->become_owner();  // the database is about to be opened
+  return target.managed->become_owner();  // the database is about to be opened
 }
 
 Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments) {

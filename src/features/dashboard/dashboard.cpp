@@ -7,9 +7,9 @@
 #include "assets.hpp"
 #include "request_checks.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/http/websocket.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 
 namespace skiff::dashboard {
@@ -108,7 +108,7 @@ Result<void> Dashboard::listen() {
   boost::system::error_code ec;
   const auto address = asio::ip::make_address(options_.address, ec);
   // The container engine decides from where the port can be reached.
-  const bool published = options_.address == "0.0.0.0" && cmdutil::in_container_image();
+  const bool published = options_.address == "0.0.0.0" && localcluster::in_container_image();
   if (ec || !(address.is_loopback() || published)) {
     return Error{Code::bad_request,
                  "--address must be a loopback address, such as 127.0.0.1, because the dashboard "

@@ -1,1 +1,1 @@
-skiff_module(features/dashboard COLD MODULES diagnostics history kubectl)
+skiff_module(features/dashboard COLD MODULES diagnostics history kubectl localcluster)

@@ -20,6 +20,7 @@
 #include "skiff/features/history/changed_fields.hpp"
 #include "skiff/features/history/undo.hpp"
 #include "skiff/features/kubectl/manifest_text.hpp"
+#include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/spawn.hpp"
@@ -36,9 +37,9 @@ using api::Value;
 struct OpenArguments {
   cmdutil::ClusterSelector cluster;
   std::string scheduler_config;
-  std::string address = cmdutil::LocalClusterSettings().address;
+  std::string address = localcluster::LocalClusterSettings().address;
   std::uint16_t port =
-      cmdutil::in_container_image() ? cmdutil::kImageDashboardPort : std::uint16_t{0};
+      localcluster::in_container_image() ? localcluster::kImageDashboardPort : std::uint16_t{0};
   bool no_browser = false;
 };
 
@@ -224,12 +225,12 @@ Value switchable_clusters(const std::string& kubeconfig) {
   Value out = Value::array();
   auto config = cmdutil::user_kubeconfig(kubeconfig);
   if (!config) return out;
-  for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all()) {
+  for (const localcluster::LocalCluster& cluster : localcluster::LocalCluster::all()) {
     const auto settings = cluster.settings();
     if (!settings || !cluster.require_running()) continue;
-    for (const cmdutil::AddedContext& added : settings->contexts) {
+    for (const localcluster::AddedContext& added : settings->contexts) {
       api::edit<api::clientcmdv1::Config>(*config).set_current_context(added.name);
-      const auto selected = cmdutil::LocalCluster::current(*config);
+      const auto selected = localcluster::LocalCluster::current(*config);
       if (!selected || selected->directory() != cluster.directory()) continue;
       const std::string server = fmt::format("https://127.0.0.1:{}", settings->port);
       out.push_back(
@@ -237,7 +238,7 @@ Value switchable_clusters(const std::string& kubeconfig) {
       break;
     }
   }
-  for (const cmdutil::RootCluster& c : cmdutil::root_clusters(*config)) {
+  for (const cmdutil::RootCluster& c : localcluster::root_clusters(*config)) {
     out.push_back(Value::object({{"name", c.name}, {"context", c.context}, {"server", c.server}}));
   }
   return out;
@@ -347,7 +348,7 @@ Task<void> print_links_on_enter(Env env, dashboard::Dashboard* server) {
 // The container image has no other way to end the dashboard that has the published port. The port
 // belongs to this process while the result is open.
 Result<UniqueFd> replace_running_dashboard() {
-  const std::string path = cmdutil::kImageDashboardLock;
+  const std::string path = localcluster::kImageDashboardLock;
   UniqueFd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
   if (!fd) return errno_error(errno, "failed to open " + path);
   struct flock holder {};
@@ -364,7 +365,7 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   print_out("Dashboard for {} ({}); this link works once:\n\n  {}\n\n",
             first->client.access().server, first->version, link);
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
-  if (!terminal && cmdutil::in_container_image()) {
+  if (!terminal && localcluster::in_container_image()) {
     print_out("For a new link, run skiff open in the container.\n");
   } else {
     print_out("{}Ctrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
@@ -401,7 +402,7 @@ Result<int> open_main(cmdutil::CommandLine& line) {
   if (!dashboard::has_dashboard())
     return unavailable("this binary was built without the dashboard; install npm and rebuild");
   UniqueFd port_lock;
-  if (cmdutil::in_container_image() && arguments.port == cmdutil::kImageDashboardPort) {
+  if (localcluster::in_container_image() && arguments.port == localcluster::kImageDashboardPort) {
     SKIFF_TRY(port_lock, replace_running_dashboard());
   }
   return cmdutil::run_task([arguments](Env env) { return serve(env, arguments); });

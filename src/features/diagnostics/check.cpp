@@ -149,7 +149,7 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
         return report_requirements(checks, document);
       });
   if (code) return *code;
-  const std::string reason = cmdutil::userns_blocker();
+  const std::string reason = localcluster::userns_blocker();
   const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
                              "local clusters cannot start"};
   return report_requirements({describe_finding(blocked)}, document);
@@ -173,12 +173,12 @@ Result<int> check_main(cmdutil::CommandLine& line) {
   const bool security = !rest.empty();
   if (security && rest[0] != "security") return line.usage_error();
   SKIFF_TRY(const cmdutil::ClusterTarget target, selector.select_data_dir());
-  if (security && target.local) SKIFF_CHECK(target.local->require_running());
-  if (target.local) SKIFF_CHECK(target.local->become_owner());
+  if (security && target.managed) SKIFF_CHECK(target.managed->require_running());
+  if (target.managed) SKIFF_CHECK(target.managed->become_owner());
   if (security) return check_security(target.data_dir, output.json());
   // Without root, pods can run only in a local cluster.
-  const bool local = target.local || (::geteuid() != 0 && selector.data_dir.empty());
-  const bool may_be_running = !target.local || target.local->require_running();
+  const bool local = target.managed || (::geteuid() != 0 && selector.data_dir.empty());
+  const bool may_be_running = !target.managed || target.managed->require_running();
   api::Value document = output.json() ? api::Value::object() : api::Value();
   if (output.json() && may_be_running) {
     if (const auto writes = fetch_write_summary(target.data_dir))

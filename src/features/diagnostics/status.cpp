@@ -183,7 +183,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   SKIFF_CO_TRY(auto status, api::decode_record<cmdutil::ClusterStatus>(document));
   // The address that a local cluster's server reports exists only inside the cluster.
   if (const auto target = arguments.cluster.select();
-      target && (target->local || target->root_cluster)) {
+      target && (target->managed || target->root_cluster)) {
     for (auto& server : status.servers) server.address = client->access().server;
     document.set("servers", api::encode_record(status.servers));
   }
@@ -211,7 +211,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
 Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   const Result<cmdutil::ClusterTarget> selected = arguments.cluster.select();
   const Result<cmdutil::ClusterTarget> own = arguments.cluster.select_data_dir();
-  const std::string data_dir = own && !own->local ? own->data_dir : "";
+  const std::string data_dir = own && !own->managed ? own->data_dir : "";
   Result<void> result;
   if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
       selected->kubeconfig.paths.front() != cmdutil::kHardenedKubeconfig &&

@@ -149,7 +149,7 @@ class Collector {
   }
 
   void add_logs(const cmdutil::ClusterTarget& target) {
-    if (target.local) return add_log("cluster-log.txt", end_of_log(target.local->file("log")));
+    if (target.managed) return add_log("cluster-log.txt", end_of_log(target.managed->log_file()));
     if (target.root_cluster) return add_log("cluster-log.txt", target.root_cluster->needs_sudo());
     if (cmdutil::path_exists(kOpenRcLog)) return add_log("service-log.txt", end_of_log(kOpenRcLog));
     Result<std::string> log = journal();

@@ -7,6 +7,7 @@
 
 #include "logs.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
+#include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -15,7 +16,6 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/user_kubeconfig.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 #include "translate.hpp"
 
@@ -23,7 +23,7 @@ namespace skiff::kind {
 namespace {
 
 using cmdutil::CommandLine;
-using cmdutil::LocalCluster;
+using localcluster::LocalCluster;
 using Words = std::vector<std::string>;
 
 constexpr const char* kKindVersion = "0.33.0";  // whose commands and configuration these are
@@ -77,7 +77,8 @@ bool is_of_kind(const LocalCluster& cluster) {
 // Those that `sudo kind` has created, if the caller is not root.
 std::vector<cmdutil::RootCluster> clusters_of_root() {
   const Result<api::Value> config = cmdutil::user_kubeconfig();
-  std::vector<cmdutil::RootCluster> out = cmdutil::root_clusters(config ? *config : api::Value());
+  std::vector<cmdutil::RootCluster> out =
+      localcluster::root_clusters(config ? *config : api::Value());
   std::erase_if(out,
                 [](const auto& cluster) { return cluster.context != context_of(cluster.name); });
   return out;
@@ -103,7 +104,7 @@ Result<LocalCluster> find_cluster(const std::string& name) {
 
 Result<Words> node_names(const std::string& name) {
   SKIFF_TRY(const LocalCluster cluster, find_cluster(name));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const localcluster::LocalClusterSettings settings, cluster.settings());
   Words out;
   for (std::int64_t n = 1; n <= settings.nodes; ++n) out.push_back(settings.name_of_node(n));
   return out;
@@ -112,8 +113,8 @@ Result<Words> node_names(const std::string& name) {
 Result<void> set_context(const std::string& name, const std::string& kubeconfig) {
   SKIFF_TRY(const LocalCluster cluster, find_cluster(name));
   SKIFF_CHECK(cluster.become_owner());
-  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
-  SKIFF_CHECK(cmdutil::merge_kubeconfig(cluster, settings, kubeconfig));
+  SKIFF_TRY(localcluster::LocalClusterSettings settings, cluster.settings());
+  SKIFF_CHECK(localcluster::merge_kubeconfig(cluster, settings, kubeconfig));
   print_err("Set kubectl context to \"{}\"\n", context_of(name));
   return {};
 }
@@ -174,16 +175,16 @@ Result<int> delete_named(const std::string& name) {
   const Result<LocalCluster> cluster = find_cluster(name);
   if (!cluster && cluster.error().code == Code::not_found) return 0;
   SKIFF_CHECK(cluster);
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster->settings());
+  SKIFF_TRY(const localcluster::LocalClusterSettings settings, cluster->settings());
   // Unlike skiff down, kind selects no other context, which the rest of a script would then use.
-  for (const cmdutil::AddedContext& added : settings.contexts) {
+  for (const localcluster::AddedContext& added : settings.contexts) {
     if (::access(added.kubeconfig.c_str(), F_OK) != 0) continue;
     (void)cmdutil::change_kubeconfig(added.kubeconfig,
                                      [&](api::Value& config) {  // the deletion reports errors
                                        const auto own = cluster->read_kubeconfig();
                                        if (!own || !cmdutil::is_current_cluster(config, *own))
                                          return false;
-                                       cmdutil::select_no_context(config, added.kubeconfig);
+                                       localcluster::select_no_context(config, added.kubeconfig);
                                        return true;
                                      });
   }

@@ -103,7 +103,7 @@ void take_host_settings(Value& host, std::string_view url, const std::string& di
 }
 
 // `directory` is the node's directory for one registry.
-void add_hosts_directory(const cmdutil::NodeSettings& node, const std::string& directory,
+void add_hosts_directory(const localcluster::NodeSettings& node, const std::string& directory,
                          Value& registries, Findings& findings) {
   const std::string name = directory.substr(directory.rfind('/') + 1);
   const std::string registry = name == "_default" ? "*" : name;
@@ -138,12 +138,12 @@ void add_hosts_directory(const cmdutil::NodeSettings& node, const std::string& d
 }
 
 // The directories below `path` that the node's mounts provide.
-std::set<std::string> hosts_directories(const cmdutil::NodeSettings& node,
+std::set<std::string> hosts_directories(const localcluster::NodeSettings& node,
                                         const std::string& path) {
   std::set<std::string> out;
   for (const std::string& name : files::list_or_empty(path_on_host(node, path).value_or("")))
     out.insert(path + "/" + name);
-  for (const cmdutil::NodeMount& mount : node.mounts) {
+  for (const localcluster::NodeMount& mount : node.mounts) {
     if (mount.target.starts_with(path + "/"))
       out.insert(mount.target.substr(0, mount.target.find('/', path.size() + 1)));
   }
@@ -165,7 +165,7 @@ void translate_containerd(const Config& config, Translation& out) {
   if (!out.findings.check("containerdConfigPatches",
                           runtime::read_registries(api::to_json(of_all_nodes), options)))
     return;
-  for (cmdutil::NodeSettings& node : out.settings.node_settings) {
+  for (localcluster::NodeSettings& node : out.settings.node_settings) {
     Value registries = of_all_nodes;
     for (const auto& path : split_nonempty<std::string>(paths, ":")) {
       for (const std::string& directory : hosts_directories(node, cmdutil::normal_path(path)))

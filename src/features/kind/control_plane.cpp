@@ -76,7 +76,7 @@ void add_server_flag(const Component& component, const std::string& name, const 
   const bool is_file = found != declared.end() && found->value_name == "FILE" && value != "-";
   if (is_file) value = component.path_on_node(value);
   const bool is_input = is_file && flag != "audit-log-path";
-  for (cmdutil::NodeSettings& node : out.settings.node_settings) {
+  for (localcluster::NodeSettings& node : out.settings.node_settings) {
     if (!node.server) continue;
     node.flags.push_back(fmt::format("--{}={}", flag, value));
     // Nodes have the host's CA certificates.

@@ -90,7 +90,7 @@ Value field_value(const KubeletArgument& argument, const std::string& given) {
   return out;
 }
 
-void translate_kubelet(Value kubelet, cmdutil::NodeSettings& node, Translation& out) {
+void translate_kubelet(Value kubelet, localcluster::NodeSettings& node, Translation& out) {
   Value gates = take(kubelet, {"featureGates"}, Value::Type::object);
   for (const auto& [name, enabled] : gates.members()) {
     const char* setting = "KubeletConfiguration.featureGates";
@@ -131,8 +131,8 @@ std::vector<std::string> take_taints(Value& document, Value& arguments, bool is_
 
 void add_labels(std::string_view labels, std::int64_t number, Translation& out) {
   for (const std::string_view label : split_nonempty(labels, ", ")) {
-    auto parsed =
-        cmdutil::NodeLabel::parse(fmt::format("{}:{}", cmdutil::node_name(number), label));
+    auto parsed = localcluster::NodeLabel::parse(
+        fmt::format("{}:{}", localcluster::node_name(number), label));
     if (parsed) out.settings.labels.push_back(std::move(*parsed));
     if (!parsed)
       out.findings.refuse(fmt::format("the label {}", label), "expected a valid KEY=VALUE");
@@ -155,7 +155,8 @@ void skip_phases(const std::string& kind, const Value& phases, Translation& out)
 
 void translate_node_configuration(Value document, Value kubelet, std::int64_t number,
                                   Translation& out) {
-  cmdutil::NodeSettings& node = out.settings.node_settings[static_cast<std::size_t>(number - 1)];
+  localcluster::NodeSettings& node =
+      out.settings.node_settings[static_cast<std::size_t>(number - 1)];
   const std::string kind = number == 1 ? "InitConfiguration" : "JoinConfiguration";
   const std::string setting = kind + ".nodeRegistration.kubeletExtraArgs";
   const bool is_alone = out.settings.nodes == 1;

@@ -43,14 +43,14 @@ Result<void> export_node_logs(const std::string& node_directory, const fs::path&
 
 }  // namespace
 
-Result<void> export_logs(const cmdutil::LocalCluster& cluster, const std::string& directory) {
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+Result<void> export_logs(const localcluster::LocalCluster& cluster, const std::string& directory) {
+  SKIFF_TRY(const localcluster::LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(copy_log_file(cluster.file("log"), fs::path(directory) / "skiff.log"));
   Result<void> result;
   for (std::int64_t number = 1; number <= settings.nodes; ++number) {
     const std::string name = settings.name_of_node(number);
     const Result<void> copied =
-        export_node_logs(cluster.file(cmdutil::node_name(number)), fs::path(directory) / name);
+        export_node_logs(cluster.file(localcluster::node_name(number)), fs::path(directory) / name);
     if (result) result = annotate(copied, name);
   }
   return result;

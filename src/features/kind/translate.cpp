@@ -57,8 +57,8 @@ Result<std::uint16_t> host_port_number(std::int32_t number) {
   return static_cast<std::uint16_t>(std::max(number, 0));
 }
 
-Result<cmdutil::PortMapping> translate_port(const ExtraPort& port, Role role) {
-  cmdutil::PortMapping out{port.listen_address.empty() ? "0.0.0.0" : port.listen_address};
+Result<localcluster::PortMapping> translate_port(const ExtraPort& port, Role role) {
+  localcluster::PortMapping out{port.listen_address.empty() ? "0.0.0.0" : port.listen_address};
   SKIFF_CHECK(annotate(check_ipv4(out.address), "listenAddress"));
   SKIFF_TRY(out.host, annotate(host_port_number(port.host_port), "hostPort"));
   if (port.container_port < 1 || port.container_port > UINT16_MAX)
@@ -72,7 +72,7 @@ Result<cmdutil::PortMapping> translate_port(const ExtraPort& port, Role role) {
   return out;
 }
 
-Result<cmdutil::NodeMount> translate_mount(const Mount& mount) {
+Result<localcluster::NodeMount> translate_mount(const Mount& mount) {
   if (mount.propagation == "Bidirectional")
     return bad_request("propagation: no mount of a node reaches the host");
   if (!mount.propagation.empty() && mount.propagation != "None" &&
@@ -81,10 +81,11 @@ Result<cmdutil::NodeMount> translate_mount(const Mount& mount) {
   const std::string target = cmdutil::normal_path(mount.container_path);
   if (mount.host_path.empty() || !mount.container_path.starts_with('/') || target == "/")
     return bad_request("expected a hostPath, and an absolute containerPath other than /");
-  cmdutil::NodeMount out{cmdutil::normal_path(mount.host_path), target, mount.read_only};
+  localcluster::NodeMount out{cmdutil::normal_path(mount.host_path), target, mount.read_only};
   if ((out.source + target).find(':') != std::string::npos)
     return bad_request("a path may not contain a colon");
-  if (is_within(target, cmdutil::kHostRoot)) return bad_request("skiff uses /host on its nodes");
+  if (is_within(target, localcluster::kHostRoot))
+    return bad_request("skiff uses /host on its nodes");
   for (const char* path : {"/etc/containerd/config.toml", "/etc/containerd/cri-base.json",
                            "/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key",
                            "/etc/kubernetes/pki/sa.key", "/var/lib/kubelet/config.yaml"}) {
@@ -99,8 +100,8 @@ Result<cmdutil::NodeMount> translate_mount(const Mount& mount) {
   return out;
 }
 
-cmdutil::NodeSettings translate_node(const Node& node, std::string name, Findings& findings) {
-  cmdutil::NodeSettings out{std::move(name), node.role == Role::control_plane};
+localcluster::NodeSettings translate_node(const Node& node, std::string name, Findings& findings) {
+  localcluster::NodeSettings out{std::move(name), node.role == Role::control_plane};
   for (const ExtraPort& port : node.ports) {
     const auto mapping = translate_port(port, node.role);
     if (findings.check(fmt::format("extraPortMappings {}:{}", port.host_port, port.container_port),
@@ -119,7 +120,7 @@ cmdutil::NodeSettings translate_node(const Node& node, std::string name, Finding
     }
   }
   // A mount is made before those below it.
-  std::ranges::stable_sort(out.mounts, {}, &cmdutil::NodeMount::target);
+  std::ranges::stable_sort(out.mounts, {}, &localcluster::NodeMount::target);
   if (path_on_host(out, kVolumeDirectory))
     out.flags.push_back(fmt::format("--default-local-storage-path={}", kVolumeDirectory));
   return out;
@@ -162,8 +163,8 @@ void finish_flags(Translation& out) {
     out.settings.server_flags.push_back(fmt::format("--{}={}", name, value));
   if (!out.findings.result()) return;
   std::set<std::string> names;
-  for (const cmdutil::NodeSettings& node : out.settings.node_settings) {
-    if (!names.insert(node.name).second || cmdutil::node_number(node.name) != 0)
+  for (const localcluster::NodeSettings& node : out.settings.node_settings) {
+    if (!names.insert(node.name).second || localcluster::node_number(node.name) != 0)
       out.findings.refuse("the node name " + node.name, "it is reserved or in use");
     std::vector<std::string> flags = out.settings.server_flags;
     flags.insert(flags.end(), node.flags.begin(), node.flags.end());
@@ -176,14 +177,14 @@ void finish_flags(Translation& out) {
 
 Result<localcluster::ClusterDescription> translate(Config config,
                                                    std::optional<api::Release> release) {
-  SKIFF_CHECK(cmdutil::LocalCluster::named(config.name));
+  SKIFF_CHECK(localcluster::LocalCluster::named(config.name));
   std::ranges::stable_sort(config.nodes, {}, &Node::role);
   if (config.nodes.empty() || config.nodes.front().role != Role::control_plane)
     return bad_request("nodes: at least one must have the role control-plane");
   if (std::ssize(config.nodes) > localcluster::kMaxMachines)
     return bad_request(fmt::format("nodes: at most {} are possible", localcluster::kMaxMachines));
   Translation out;
-  out.settings.share_home = cmdutil::HomeSharing::none;
+  out.settings.share_home = localcluster::HomeSharing::none;
   out.settings.conventions = {.context = context_of(config.name),
                               .only_mapped_ports = true,
                               .standard_is_default = true,

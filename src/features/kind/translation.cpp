@@ -32,10 +32,10 @@ bool is_within(std::string_view path, std::string_view directory) {
          (path.size() == directory.size() || path[directory.size()] == '/');
 }
 
-std::optional<std::string> path_on_host(const cmdutil::NodeSettings& node,
+std::optional<std::string> path_on_host(const localcluster::NodeSettings& node,
                                         const std::string& path) {
   std::optional<std::string> out;
-  for (const cmdutil::NodeMount& mount : node.mounts) {  // a later one covers an earlier one
+  for (const localcluster::NodeMount& mount : node.mounts) {  // a later one covers an earlier one
     if (is_within(path, mount.target)) out = mount.source + path.substr(mount.target.size());
   }
   return out;

@@ -6,15 +6,15 @@
 
 #include "findings.hpp"
 #include "skiff/api/emulation.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 namespace skiff::kind {
 
 struct Translation {
   api::Release release = api::kDefaultRelease;
-  cmdutil::LocalClusterSettings settings;    // without server_flags
-  std::map<std::string, std::string> flags;  // of all servers and agents, by name
-  api::GateSettings gates;                   // of all components, since they are one program
+  localcluster::LocalClusterSettings settings;  // without server_flags
+  std::map<std::string, std::string> flags;     // of all servers and agents, by name
+  api::GateSettings gates;                      // of all components, since they are one program
   Findings findings;
 
   // Adds an element to a flag that takes a list.
@@ -29,6 +29,7 @@ struct Translation {
 bool is_within(std::string_view path, std::string_view directory);
 
 // The path on the host of the `path` of a node. Unset if none of its mounts provides it.
-std::optional<std::string> path_on_host(const cmdutil::NodeSettings& node, const std::string& path);
+std::optional<std::string> path_on_host(const localcluster::NodeSettings& node,
+                                        const std::string& path);
 
 }  // namespace skiff::kind

@@ -138,7 +138,7 @@ Result<client::ClusterAccess> find_access(const Request& r) {
   SKIFF_TRY(const cmdutil::ClusterTarget target, select_cluster(r));
   const bool works_offline =
       r.dry_run == DryRun::client || r.verb == "version" || r.verb == "explain";
-  if (target.local && !works_offline) SKIFF_CHECK(target.local->require_running());
+  if (target.managed && !works_offline) SKIFF_CHECK(target.managed->require_running());
   return target.access();
 }
 

@@ -2,6 +2,7 @@
 #include "skiff/features/localcluster/feature.hpp"
 
 #include "cluster/image_cache.hpp"
+#include "cluster/manager.hpp"
 #include "commands/commands.hpp"
 #include "nodes/node_options.hpp"
 #include "supervisor/supervisor.hpp"
@@ -47,6 +48,9 @@ class LocalClusterFeature final : public Feature {
          Command::Invocation::helper_process}};
   }
 
+  const cmdutil::ClusterManager* cluster_manager() const override {
+    return &local_cluster_manager();
+  }
   void configure_server(server::ServerOptions& options) const override {
     set_server_options(options);
   }

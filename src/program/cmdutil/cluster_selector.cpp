@@ -51,18 +51,19 @@ bool has_context(const Value& config, const std::string& name) {
                              [&](auto context) { return context.name() == name; });
 }
 
-ClusterTarget target_of(const LocalCluster& cluster) {
-  return {KubeconfigFiles::named(cluster.kubeconfig()), own_context(cluster.kubeconfig()),
-          cluster.file("node-1"), cluster, std::nullopt};
+ClusterTarget target_of(const ManagedClusterPtr& cluster) {
+  const std::string kubeconfig = cluster->data_dir() + "/kubeconfig";
+  return {KubeconfigFiles::named(kubeconfig), own_context(kubeconfig), cluster->data_dir(), cluster,
+          std::nullopt};
 }
 
 ClusterTarget target_of_data_dir(const std::string& data_dir) {
-  for (const LocalCluster& cluster : LocalCluster::all()) {
+  for (const ManagedClusterPtr& cluster : cluster_manager().all()) {
     std::error_code ec;
-    if (fs::equivalent(cluster.file("node-1"), data_dir, ec)) return target_of(cluster);
+    if (fs::equivalent(cluster->data_dir(), data_dir, ec)) return target_of(cluster);
   }
   const std::string kubeconfig = data_dir + "/kubeconfig";
-  return {KubeconfigFiles::named(kubeconfig), own_context(kubeconfig), data_dir, std::nullopt,
+  return {KubeconfigFiles::named(kubeconfig), own_context(kubeconfig), data_dir, nullptr,
           std::nullopt};
 }
 
@@ -94,29 +95,25 @@ Result<ClusterTarget> target_of_context(const KubeconfigFiles& files, const std:
   ClusterTarget target;
   target.kubeconfig = files;
   target.context = clientcmdv1::Config(config).current_context();
-  target.local = LocalCluster::current(config);
+  target.managed = cluster_manager().current(config);
   const fs::path file = loaded.file_of_context(target.context);
-  if (target.local) {
-    target.data_dir = target.local->file("node-1");
+  if (target.managed) {
+    target.data_dir = target.managed->data_dir();
   } else if (file.filename() == "kubeconfig" &&
              clientcmdv1::Config(config).clusters().size() == 1 &&
              is_node_data_dir(fs::absolute(file).parent_path())) {
     target.data_dir = fs::absolute(file).parent_path();
   }
-  for (const RootCluster& cluster : root_clusters(config)) {
+  for (const RootCluster& cluster : cluster_manager().of_root(config)) {
     if (cluster.context == target.context) target.root_cluster = cluster;
   }
   return target;
 }
 
 Result<ClusterTarget> target_named(const std::string& name) {
-  SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
-  const auto config = cluster.exists() ? Result<Value>(Value()) : user_kubeconfig();
-  for (const RootCluster& other : root_clusters(config ? *config : Value())) {
-    if (other.name == name) return target_of_context(user_kubeconfig_files(), other.context);
-  }
-  SKIFF_CHECK(cluster.settings());
-  return target_of(cluster);
+  SKIFF_TRY(const auto found, cluster_manager().find(name));
+  if (const auto* cluster = std::get_if<ManagedClusterPtr>(&found)) return target_of(*cluster);
+  return target_of_context(user_kubeconfig_files(), std::get<RootCluster>(found).context);
 }
 
 bool has_kubeconfig_variable() { return !getenv_or_empty("KUBECONFIG").empty(); }
@@ -140,7 +137,7 @@ Result<ClusterTarget> fallback_target(ClusterTarget users) {
 Result<ClusterTarget> current_target() {
   SKIFF_TRY(ClusterTarget target, target_of_context(user_kubeconfig_files(), ""));
   if (!target.context.empty()) return target;
-  if (const auto all = LocalCluster::all(); all.size() == 1) return target_of(all.front());
+  if (const auto all = cluster_manager().all(); all.size() == 1) return target_of(all.front());
   return fallback_target(std::move(target));
 }
 
@@ -169,7 +166,7 @@ void ClusterSelector::add_flags(Flags& flags) {
 
 Result<void> ClusterSelector::set_name(const std::string& name) {
   if (!cluster.empty()) return bad_request("NAME cannot be combined with --cluster");
-  SKIFF_CHECK(LocalCluster::named(name));
+  SKIFF_CHECK(cluster_manager().check_name(name));
   cluster = name;
   return {};
 }
@@ -187,7 +184,7 @@ Result<ClusterTarget> ClusterSelector::select() const {
   }
   const auto current = current_target();
   if (!is_node_data_dir(node_data_dir())) return current;
-  if (!current || current->context.empty() || (!current->local && !current->root_cluster)) {
+  if (!current || current->context.empty() || (!current->managed && !current->root_cluster)) {
     return target_of_own_node();
   }
   if (has_kubeconfig_variable() || !is_node_in_service(node_data_dir())) return current;
@@ -217,38 +214,25 @@ Result<ClusterTarget> ClusterSelector::select_for_kubectl() const {
   }
   Result<ClusterTarget> current = target_of_context(user_kubeconfig_files(), "");
   if (has_kubeconfig_variable()) return current;
-  const bool is_local = current && (current->local || current->root_cluster);
-  if (is_local && !is_node_in_service(node_data_dir())) return current;
+  const bool is_managed = current && (current->managed || current->root_cluster);
+  if (is_managed && !is_node_in_service(node_data_dir())) return current;
   if (ClusterTarget node = target_of_own_node(); is_readable(node.kubeconfig)) return node;
-  if (!current || is_local) return current;
+  if (!current || is_managed) return current;
   // Under sudo, the real kubectl would use root's remote cluster, and not the invoking user's.
   return current->context.empty() || sudo_user() ? fallback_target(*current) : current;
 }
 
-Result<LocalCluster> ClusterSelector::select_local() const {
+Result<ClusterTarget> ClusterSelector::select_without_node() const {
   const bool named = !(cluster + context + kubeconfig + data_dir).empty();
-  SKIFF_TRY(const ClusterTarget target, named ? select() : current_target());
-  if (target.local) return *target.local;
-  if (target.root_cluster) return target.root_cluster->needs_sudo();
-  const std::vector<LocalCluster> all = LocalCluster::all();
-  if (all.empty()) return Error{Code::not_found, "there is no cluster; skiff up creates one"};
-  std::string message = "failed to choose a cluster: ";
-  message += target.context.empty()
-                 ? "there is no current context"
-                 : "the context \"" + target.context + "\" is not a cluster of skiff up";
-  message += "; name one of:";
-  for (const LocalCluster& local : all) message += " " + local.name();
-  return bad_request(message);
+  return named ? select() : current_target();
 }
 
 std::string ClusterSelector::as_flags() const {
   std::string name = context;
   if (const auto target = select(); target && !cluster.empty()) {
     const auto config = user_kubeconfig();
-    const auto settings = target->local ? target->local->settings()
-                                        : Result<LocalClusterSettings>(LocalClusterSettings());
-    name =
-        settings && !settings->contexts.empty() ? settings->contexts.back().name : target->context;
+    const auto added = target->managed ? target->managed->added_context() : std::nullopt;
+    name = added.value_or(target->context);
     if (!config || !has_context(*config, name))
       return "--kubeconfig " + shell_word(target->kubeconfig.paths.front());
   }

@@ -19,7 +19,7 @@ Result<client::ClusterAccess> read_access(const ClusterTarget& target) {
 
 Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
   SKIFF_CO_TRY(const ClusterTarget target, selector.select());
-  if (target.local) SKIFF_CO_CHECK(target.local->require_running());
+  if (target.managed) SKIFF_CO_CHECK(target.managed->require_running());
   co_return co_await env.blocking->run([target] { return read_access(target); });
 }
 

@@ -52,30 +52,6 @@ std::string user_home() {
   return current ? current->home : ".";
 }
 
-std::string userns_blocker() {
-  struct Sysctl {
-    const char* name;
-    const char* file;
-    const char* disabled_value;
-    const char* enabled_value;
-  };
-  constexpr Sysctl kSysctls[] = {
-      {"kernel.apparmor_restrict_unprivileged_userns",
-       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
-      {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
-      {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
-  };
-  if (::geteuid() == 0) return "";
-  for (const Sysctl& s : kSysctls) {
-    if (trim(files::read_or_empty(s.file)) != s.disabled_value) continue;
-    return fmt::format(
-        "unprivileged user namespaces are disabled; to enable them until the next boot, run: "
-        "sudo sysctl -w {}={}",
-        s.name, s.enabled_value);
-  }
-  return "";
-}
-
 std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
   const auto endpoint = [](const std::string& address, std::uint16_t port) {
     if (in6_addr v6{}; ::inet_pton(AF_INET6, address.c_str(), &v6) == 1) {

@@ -23,6 +23,7 @@
 #include "skiff/program/agent/probes.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
+#include "skiff/program/cmdutil/managed_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/hidden_tokens.hpp"
@@ -184,6 +185,9 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   }
   if (argc == 1 && std::getenv("CNI_COMMAND") != nullptr) return network::cni_plugin_main();
   register_features(features);
+  for (const auto& feature : make_features()) {
+    if (const auto* manager = feature->cluster_manager()) cmdutil::set_cluster_manager(*manager);
+  }
   const std::vector<Command> commands = all_commands();
   const auto find = [&](Command::Invocation invocation, std::string_view name) -> const Command* {
     for (const Command& known : commands) {

@@ -16,7 +16,6 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -30,7 +29,6 @@
 #include "skiff/program/agent/node_runtime.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/commands.hpp"
@@ -133,10 +131,9 @@ constexpr const char* kImageUsage =
 
 struct Arguments {
   cmdutil::ClusterSelector cluster;
-  std::string data_dir;  // of the selected node, unless it is a local cluster's
+  std::string data_dir;  // of the selected node, unless it is a managed cluster's
   std::uint16_t kubelet_port = 10250;
-  std::optional<cmdutil::LocalClusterSettings>
-      local;  // of the selected local cluster, if they can be read
+  cmdutil::ManagedClusterPtr managed;  // the selected cluster, if its files can be read
   std::string name;
   cmdutil::OutputFlag output;
   bool all = false;
@@ -216,24 +213,15 @@ Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments arg
   co_return std::optional<ImageList>(std::move(document));
 }
 
-// The names of a local cluster's running nodes, with the server last. They come from the API,
+// The names of a managed cluster's running nodes, with the server last. They come from the API,
 // because a cluster of root's can be used without access to its files.
-Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
-                                                   const Arguments* args) {
-  client::ListOptions options;
-  options.label_selector = wellknown::kLocalCluster;
-  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
-  std::vector<std::string> nodes;
-  std::map<std::string, std::int64_t> numbers;
-  for (const client::ObjectPtr& node : list.items) {
-    const std::string& name = nodes.emplace_back(node->name());
-    const api::Value& directory = node->root()["metadata"]["labels"][cmdutil::kNodeDirectoryLabel];
-    numbers[name] = cmdutil::node_number(directory.as_string_or(name));
+Task<Result<std::vector<std::string>>> running_nodes(client::HttpClient* client,
+                                                     const Arguments* args) {
+  SKIFF_CO_TRY(auto nodes, co_await cmdutil::cluster_manager().list_nodes(client));
+  if (args->managed) {
+    SKIFF_CO_TRY(const auto stopped, args->managed->stopped_nodes());
+    for (const std::string& name : stopped) std::erase(nodes, name);
   }
-  if (args->local) {
-    for (const std::string& stopped : args->local->stopped_nodes) std::erase(nodes, stopped);
-  }
-  std::ranges::sort(nodes, std::greater(), [&](const std::string& name) { return numbers[name]; });
   if (!nodes.empty()) co_return nodes;
   co_return bad_request("the context \"" + client->access().context +
                         "\" is not a local cluster; use --cluster NAME, or run this command on "
@@ -241,11 +229,11 @@ Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client,
 }
 
 // Imports go to the server's store, which the other nodes share. Pulled images are per node.
-Task<Result<ImageList>> call_local_cluster(Env env, Arguments args, NodeCall call) {
+Task<Result<ImageList>> call_managed_cluster(Env env, Arguments args, NodeCall call) {
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
-  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
+  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await running_nodes(client.get(), &args));
   if (call.path == "/import") nodes.erase(nodes.begin(), nodes.end() - 1);
-  if (call.path == "/import" && !args.local) {  // its nodes see none of this user's files
+  if (call.path == "/import" && !args.managed) {  // its nodes see none of this user's files
     const std::string path(call.query.get("path"));
     SKIFF_CO_TRY(const std::string id,
                  co_await upload_archive(env, client.get(), nodes.front(), path));
@@ -327,30 +315,19 @@ Task<Result<ImageList>> call_own_node(Env env, Arguments args, NodeCall call) {
 }
 
 // Keeps what the nodes still have, which a pod may have to pull on another node.
-Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
-                                        std::vector<std::string> nodes, const Arguments* args) {
-  http::ClientRequest request;
-  request.method = http::Method::post;
-  request.url = fmt::format("http://127.0.0.1:{}/prune{}", args->local->registry_port,
-                            args->all ? "?all=true" : "");
-  request.timeout = 10min;
+Task<Result<void>> prune_cluster_registry(Env env, client::HttpClient* client,
+                                          std::vector<std::string> nodes, const Arguments* args) {
+  std::vector<std::string> kept;
   const NodeCall list{http::Method::get, "", {}};
   for (const std::string& node : nodes) {
     SKIFF_CO_TRY(const ImageList images, co_await call_node(client, node, list));
     for (const runtime::Image& image : images.items) {
       for (const std::string& name : image.digests) {
-        request.body += name.substr(name.find('@') + 1) + "\n";
+        kept.push_back(name.substr(name.find('@') + 1));
       }
     }
   }
-  http::Client http(env, http::ClientOptions());
-  SKIFF_CO_TRY(const auto response, co_await http.request(std::move(request)));
-  if (response.status != 200)
-    co_return unavailable("failed to prune the registry: " + response.body);
-  if (response.body != "0") {
-    print_err("manifests removed from the cluster's registry: {}\n", response.body);
-  }
-  co_return Result<void>();
+  co_return co_await args->managed->prune_registry(env, std::move(kept), args->all);
 }
 
 Task<Result<ImageList>> run_prune(Env env, Arguments args) {
@@ -358,12 +335,11 @@ Task<Result<ImageList>> run_prune(Env env, Arguments args) {
   PruneResult result;
   if (args.data_dir.empty()) {
     SKIFF_CO_TRY(const auto client, co_await cmdutil::make_client(env, args.cluster));
-    SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
-    SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
-    const auto kept = target.local ? images_of_pods(*target.local) : std::set<std::string>();
+    SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await running_nodes(client.get(), &args));
+    const auto kept = args.managed ? args.managed->images_of_pods() : std::set<std::string>();
     SKIFF_CO_TRY(result, co_await prune_cluster_images(client.get(), nodes, scope, kept));
-    if (args.local) {
-      SKIFF_CO_CHECK(co_await prune_local_registry(env, client.get(), nodes, &args));
+    if (args.managed) {
+      SKIFF_CO_CHECK(co_await prune_cluster_registry(env, client.get(), nodes, &args));
     } else {
       print_err("the cluster's registry was not pruned, because it belongs to another user\n");
     }
@@ -400,8 +376,8 @@ Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
   }
   std::error_code ec;
   const std::string path = std::filesystem::canonical(source, ec);
-  // The nodes of a local cluster see only its directory.
-  if (!args.local && std::filesystem::is_regular_file(path, ec)) return path;
+  // The nodes of a managed cluster see only its directory.
+  if (!args.managed && std::filesystem::is_regular_file(path, ec)) return path;
   return spool.copy(file.get(), directory);  // such as <(docker save NAME)
 }
 
@@ -412,10 +388,8 @@ Task<Result<ImageList>> execute_image_command(Env env, Arguments args) {
     co_return bad_request("--name can only be used with import and load");
   }
   SKIFF_CO_TRY(const cmdutil::ClusterTarget target, args.cluster.select());
-  if (!target.local) args.data_dir = target.data_dir;
-  if (target.local) {
-    SKIFF_CO_TRY(args.local, target.local->settings());
-  }
+  if (!target.managed) args.data_dir = target.data_dir;
+  args.managed = target.managed;
   if (verb == "prune") co_return co_await run_prune(env, args);
   const bool via_api_server = args.data_dir.empty();
   ImageSpool spool;
@@ -430,7 +404,7 @@ Task<Result<ImageList>> execute_image_command(Env env, Arguments args) {
   const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
   const std::string path = verb == "ls" ? "" : "/" + verb;
   const NodeCall call{method, path, query};
-  if (via_api_server) co_return co_await call_local_cluster(env, args, call);
+  if (via_api_server) co_return co_await call_managed_cluster(env, args, call);
   co_return co_await call_own_node(env, args, call);
 }
 

@@ -9,7 +9,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/node/kubelet/pod_images.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -81,15 +80,6 @@ Task<Result<std::string>> upload_archive(Env env, client::HttpClient* client, st
     SKIFF_CO_CHECK(co_await call_node(client, node, std::move(call)));
     if (is_last) co_return id;
   }
-}
-
-std::set<std::string> images_of_pods(const cmdutil::LocalCluster& cluster) {
-  std::set<std::string> out;
-  for (const std::string& name : files::list_or_empty(cluster.directory())) {
-    if (cmdutil::node_number(name) > 0)
-      out.merge(kubelet::images_of_pods(cluster.file(name + "/kubelet")));
-  }
-  return out;
 }
 
 Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneScope scope,

@@ -7,15 +7,15 @@
 #include <vector>
 
 #include "skiff/api/version.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/clock.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 struct ClusterDescription {
   std::string name;
   // Only nodes, labels, address, share_home, server_flags, node_settings and conventions are used.
-  cmdutil::LocalClusterSettings settings;
+  LocalClusterSettings settings;
   std::optional<std::uint16_t> port;  // of the API server; unset: the first free one
   std::vector<std::string> warnings;  // one line each, printed before the cluster starts
   bool lists_nodes = true;            // false: the number of nodes is a default
@@ -47,10 +47,10 @@ Result<void> create_cluster(ClusterDescription description, const std::string& k
 
 // The URL of the API server on the first node, which containers and the pods of other clusters
 // reach. Fails unless the cluster runs, and the host has a route to it.
-Result<std::string> node_api_url(const cmdutil::LocalCluster& cluster);
+Result<std::string> node_api_url(const LocalCluster& cluster);
 
 // Stops the cluster, and deletes its files and its kubeconfig entries without asking. Under sudo,
 // fails with forbidden for a cluster of the invoking user.
-Result<void> delete_cluster(const cmdutil::LocalCluster& cluster);
+Result<void> delete_cluster(const LocalCluster& cluster);
 
 }  // namespace skiff::localcluster

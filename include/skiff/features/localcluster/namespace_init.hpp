@@ -86,4 +86,7 @@ Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t name
 // Removes a directory that may contain files of pods' users, which exist only in the namespace.
 Result<void> remove_cluster_files(const std::string& directory);
 
+// Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
+std::string userns_blocker();
+
 }  // namespace skiff::localcluster

@@ -11,7 +11,7 @@
 namespace skiff::cmdutil {
 
 // Reads the credentials of the selected cluster. Fails with unavailable if there are none, or if it
-// is a local cluster that is stopped or paused.
+// is a managed cluster that is stopped or paused.
 Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector);
 // A client with those credentials. Like the next two, it sends no request.
 Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector);

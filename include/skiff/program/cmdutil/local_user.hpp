@@ -1,5 +1,4 @@
-// The owner of local clusters: finds the user who invoked sudo, and checks whether a user can run a
-// cluster.
+// The users of this machine: who has invoked sudo, and who owns a connection.
 #pragma once
 
 #include <sys/types.h>
@@ -33,9 +32,6 @@ std::string user_home();
 
 // Returns the user who invoked sudo, and who will run kubectl; nullopt without sudo.
 std::optional<LocalUser> sudo_user();
-
-// Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
-std::string userns_blocker();
 
 // The UID that owns the client's end of a loopback connection; see proc_net(5). Blocks.
 std::optional<uid_t> peer_uid(const http::ConnectionInfo& connection);

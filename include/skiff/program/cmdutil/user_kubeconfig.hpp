@@ -1,12 +1,9 @@
-// The entries of local clusters in the user's kubeconfig. Under sudo, the user is the one who
-// invoked it. All functions block.
+// The user's kubeconfig. Under sudo, the user is the one who invoked it. All functions block.
 #pragma once
 
 #include <string>
-#include <vector>
 
 #include "skiff/api/client/kubeconfig.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::cmdutil {
 
@@ -14,32 +11,5 @@ namespace skiff::cmdutil {
 // contents.
 client::KubeconfigFiles user_kubeconfig_files(const std::string& named = "");
 Result<api::Value> user_kubeconfig(const std::string& named = "");
-
-// Adds the cluster's context to `file` ("": where kubectl would), makes it current, and records
-// that in the cluster's settings.
-Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
-                              const std::string& file);
-// Reverts that. `server_config` is the cluster's kubeconfig. If its context was current, that of
-// another local cluster becomes current, or else none.
-Result<void> unmerge_kubeconfig(const AddedContext& added, const api::Value& server_config);
-
-// Fails with already_exists if a new cluster needs a name that entries in `file` already have.
-Result<void> check_context_is_free(const LocalClusterSettings& settings, const std::string& file);
-
-// Leaves kubectl without a context, given the contents `config` of the file `path`. Where another
-// file of $KUBECONFIG would then choose one, it selects kNoContext, which does not exist.
-void select_no_context(api::Value& config, const std::string& path);
-inline constexpr const char* kNoContext = "no-context-selected";
-
-// A cluster of `sudo skiff up`. Without sudo its files cannot be read, but its API can be used.
-struct RootCluster {
-  std::string name;
-  std::string context;
-  std::string server;
-  // For commands that need its files or processes.
-  Error needs_sudo() const;
-};
-// Returns those that `kubeconfig` refers to; none if the caller is root.
-std::vector<RootCluster> root_clusters(const api::Value& kubeconfig);
 
 }  // namespace skiff::cmdutil

@@ -1,4 +1,4 @@
-// The images on the nodes of a local cluster, through the API server.
+// The images on the nodes of a managed cluster, through the API server.
 #pragma once
 
 #include <set>
@@ -32,12 +32,9 @@ struct PruneResult {
   bool any_in_use = false;  // an image in the scope was kept
 };
 
-// The IDs or digests of the images that pods restart with, also on stopped nodes. Blocks.
-std::set<std::string> images_of_pods(const cmdutil::LocalCluster& cluster);
-
 // `nodes` are the names of all running nodes, with the server last. `client` outlives the task.
 // Fails if a node does not respond, because it may use the server's images. `kept` is as from
-// images_of_pods().
+// cmdutil::ManagedCluster::images_of_pods().
 Task<Result<PruneResult>> prune_cluster_images(client::HttpClient* client,
                                                std::vector<std::string> nodes, PruneScope scope,
                                                std::set<std::string> kept);

@@ -17,7 +17,7 @@ namespace skiff {
 namespace agent { struct WorkerOptions; }
 namespace api { class Value; }
 namespace apiserver { struct Options; }
-namespace cmdutil { class CommandLine; class Flags; struct StatusWarning; }
+namespace cmdutil { class ClusterManager; class CommandLine; class Flags; struct StatusWarning; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
 namespace daemon { class Scrubber; struct NodeOptions; }
@@ -103,6 +103,9 @@ class Feature {
   // The command line.
 
   virtual std::vector<Command> commands() const { return {}; }
+  // Returns a static object that finds the clusters which the feature runs on this machine, so that
+  // all commands can select them; null: it runs none. At most one feature may return one.
+  virtual const cmdutil::ClusterManager* cluster_manager() const { return nullptr; }
   virtual Component component() const { return {}; }
   // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
   // can also be set in the configuration file and the environment.

@@ -59,12 +59,12 @@ Result<api::Quantity> read_cache_limit(const ImageCache& cache) {
 }
 
 // The clusters that may use the cache, also those whose settings are unreadable.
-Result<std::vector<cmdutil::LocalCluster>> clusters_beside(const ImageCache& cache) {
+Result<std::vector<LocalCluster>> clusters_beside(const ImageCache& cache) {
   const std::filesystem::path parent = std::filesystem::path(cache.root()).parent_path();
   SKIFF_TRY(const std::vector<std::string> names, files::list(parent));
-  std::vector<cmdutil::LocalCluster> out;
+  std::vector<LocalCluster> out;
   for (const std::string& name : names) {
-    const auto cluster = cmdutil::LocalCluster::at(parent / name);
+    const auto cluster = LocalCluster::at(parent / name);
     if (!is_own(cluster.directory())) continue;
     if (cluster.exists() || cmdutil::path_exists(cluster.file("node-1/images")))
       out.push_back(cluster);
@@ -76,9 +76,9 @@ Result<std::vector<cmdutil::LocalCluster>> clusters_beside(const ImageCache& cac
 Result<std::set<std::string>> used_layers(const ImageCache& cache) {
   SKIFF_TRY(const auto clusters, clusters_beside(cache));
   std::set<std::string> out;
-  for (const cmdutil::LocalCluster& cluster : clusters) {
+  for (const LocalCluster& cluster : clusters) {
     for (const std::string& directory : {cluster.directory(), cluster.file(kSaveDirectory)}) {
-      const auto settings = cmdutil::LocalCluster::at(directory).settings();
+      const auto settings = LocalCluster::at(directory).settings();
       if (settings && !settings->image_cache) continue;
       SKIFF_TRY(const auto stores, stores_in(directory));
       for (const std::string& store : stores) {
@@ -178,7 +178,7 @@ Result<void> run_cache_command(const ImageCache& cache, const std::vector<std::s
 
 }  // namespace
 
-ImageCache image_cache_of(const cmdutil::LocalCluster& cluster) {
+ImageCache image_cache_of(const LocalCluster& cluster) {
   return own_cache_in(std::filesystem::path(real_directory(cluster)).parent_path());
 }
 
@@ -186,12 +186,12 @@ Result<std::vector<std::string>> stores_in(const std::string& directory) {
   SKIFF_TRY(const std::vector<std::string> names, files::list(directory));
   std::vector<std::string> out;
   for (const std::string& name : names) {
-    if (cmdutil::node_number(name) > 0) out.push_back(directory + "/" + name + "/images");
+    if (node_number(name) > 0) out.push_back(directory + "/" + name + "/images");
   }
   return out;
 }
 
-void release_image_cache(const cmdutil::LocalCluster& cluster) {
+void release_image_cache(const LocalCluster& cluster) {
   const ImageCache cache = image_cache_of(cluster);
   // Other clusters apply the limit themselves when they are done with the cache.
   const auto others = clusters_beside(cache);
@@ -213,20 +213,19 @@ Result<int> cache_main(cmdutil::CommandLine& line) {
       line.parse_subcommand(
           usage,
           {{"status", {0}}, {"prune", {0}}, {"limit", {1}}, {"export", {1}}, {"import", {1}}}));
-  SKIFF_CHECK(run_cache_command(own_cache_in(cmdutil::clusters_directory()), words));
+  SKIFF_CHECK(run_cache_command(own_cache_in(clusters_directory()), words));
   return 0;
 }
 
 Result<int> trim_cache_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(const auto words, line.parse("skiff up starts this process.\n", {1}));
-  const auto done =
-      trim_cache(image_cache_of(cmdutil::LocalCluster::at(words[0])), CacheTrim::to_limit, 0s);
+  const auto done = trim_cache(image_cache_of(LocalCluster::at(words[0])), CacheTrim::to_limit, 0s);
   if (done) return 0;
   if (done.error().code == Code::conflict) return kCacheIsBusy;
   return done.error();
 }
 
-Task<bool> trim_image_cache(Env env, cmdutil::LocalCluster cluster) {
+Task<bool> trim_image_cache(Env env, LocalCluster cluster) {
   const sys::Program trim{.argv = {cluster.file("skiff"), kTrimCacheCommand, cluster.directory()},
                           .timeout = 1h};
   IsolatedCalls calls(env);

@@ -6,15 +6,15 @@
 #include <string>
 #include <vector>
 
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 // It is beside the cluster's directory, and serves the clusters there. It need not exist.
-runtime::ImageCache image_cache_of(const cmdutil::LocalCluster& cluster);
+runtime::ImageCache image_cache_of(const LocalCluster& cluster);
 
 // The image stores of the cluster or save in `directory`.
 Result<std::vector<std::string>> stores_in(const std::string& directory);
@@ -29,7 +29,7 @@ Result<void> copy_cached_layers(const runtime::ImageCache& cache, const std::str
 
 // Applies the cache's limit after `cluster` was deleted, and removes an empty cache with its last
 // cluster. Prints a warning if that fails.
-void release_image_cache(const cmdutil::LocalCluster& cluster);
+void release_image_cache(const LocalCluster& cluster);
 
 Result<int> cache_main(cmdutil::CommandLine& line);
 
@@ -37,6 +37,6 @@ Result<int> cache_main(cmdutil::CommandLine& line);
 // should be repeated later.
 inline constexpr const char* kTrimCacheCommand = "trim-image-cache";
 Result<int> trim_cache_main(cmdutil::CommandLine& line);
-Task<bool> trim_image_cache(Env env, cmdutil::LocalCluster cluster);
+Task<bool> trim_image_cache(Env env, LocalCluster cluster);
 
 }  // namespace skiff::localcluster

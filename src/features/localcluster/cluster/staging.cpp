@@ -20,7 +20,7 @@ namespace {
 
 constexpr std::string_view kStagingPrefix = ".skiff-staging-";
 
-std::string parent_directory(const cmdutil::LocalCluster& cluster) {
+std::string parent_directory(const LocalCluster& cluster) {
   return std::filesystem::path(real_directory(cluster)).parent_path();
 }
 
@@ -31,21 +31,21 @@ void remove_staged_files(const std::string& directory) {
 
 }  // namespace
 
-bool has_save(const cmdutil::LocalCluster& cluster) {
+bool has_save(const LocalCluster& cluster) {
   return cmdutil::path_exists(cluster.file(kSaveDirectory));
 }
 
-std::string real_directory(const cmdutil::LocalCluster& cluster) {
+std::string real_directory(const LocalCluster& cluster) {
   std::error_code ec;
   const std::string real = std::filesystem::weakly_canonical(cluster.directory(), ec);
   return ec ? cluster.directory() : real;
 }
 
-Result<Staging> Staging::create(const cmdutil::LocalCluster& beside) {
+Result<Staging> Staging::create(const LocalCluster& beside) {
   remove_abandoned(beside);
   const std::string directory =
       parent_directory(beside) + "/" + std::string(kStagingPrefix) + SystemRandom().uuid();
-  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(cmdutil::LocalCluster::at(directory)));
+  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(LocalCluster::at(directory)));
   Staging staging(directory, std::move(lock));
   if (const runtime::ImageCache cache = image_cache_of(beside);
       cmdutil::path_exists(cache.root())) {
@@ -54,7 +54,7 @@ Result<Staging> Staging::create(const cmdutil::LocalCluster& beside) {
   return staging;
 }
 
-void Staging::remove_abandoned(const cmdutil::LocalCluster& beside) {
+void Staging::remove_abandoned(const LocalCluster& beside) {
   std::error_code ec;
   for (const auto& entry : std::filesystem::directory_iterator(parent_directory(beside), ec)) {
     if (!entry.path().filename().string().starts_with(kStagingPrefix)) continue;

@@ -12,9 +12,9 @@ namespace skiff::localcluster {
 // one at a time. Meanwhile, the image cache keeps all layers, since what is staged may need them.
 class Staging {
  public:
-  static Result<Staging> create(const cmdutil::LocalCluster& beside);
+  static Result<Staging> create(const LocalCluster& beside);
   // Removes those that commands left when they were killed.
-  static void remove_abandoned(const cmdutil::LocalCluster& beside);
+  static void remove_abandoned(const LocalCluster& beside);
 
   Staging(Staging&& other) noexcept
       : directory_(std::exchange(other.directory_, "")),
@@ -38,9 +38,9 @@ class Staging {
 
 // Where `skiff save` keeps the state, in the cluster's directory.
 inline constexpr const char* kSaveDirectory = "saved";
-bool has_save(const cmdutil::LocalCluster& cluster);
+bool has_save(const LocalCluster& cluster);
 
 // The cluster's directory without symbolic links, as its nodes know it. It need not exist.
-std::string real_directory(const cmdutil::LocalCluster& cluster);
+std::string real_directory(const LocalCluster& cluster);
 
 }  // namespace skiff::localcluster

@@ -13,12 +13,12 @@ namespace {
 
 Result<void> add_description(UpArguments& a, ClusterDescription description) {
   for (const std::string& line : description.warnings) print_err("warning: {}\n", line);
-  cmdutil::LocalClusterSettings& from = description.settings;
-  cmdutil::LocalClusterSettings& to = a.values;
+  LocalClusterSettings& from = description.settings;
+  LocalClusterSettings& to = a.values;
   const auto is_unset = [&](const char* flag) { return a.given.insert(flag).second; };
   a.name = std::move(description.name);
   if (description.lists_nodes && is_unset("nodes")) to.nodes = from.nodes;
-  for (cmdutil::NodeLabel& label : to.labels) from.labels.push_back(std::move(label));
+  for (NodeLabel& label : to.labels) from.labels.push_back(std::move(label));
   to.labels = std::move(from.labels);
   a.given.insert("labels");
   if (is_unset("share-home")) to.share_home = from.share_home;

@@ -63,7 +63,7 @@ Result<pid_t> spawn_skiff(std::vector<std::string> args, int input = -1) {
 }
 
 // The log itself may be removed with the container. Each line is preceded by a line break.
-std::string cluster_log_tail(const cmdutil::LocalCluster& cluster) {
+std::string cluster_log_tail(const LocalCluster& cluster) {
   constexpr std::streamoff kBytes = 2000;
   std::ifstream in(cluster.file("log"));
   if (!in.seekg(-kBytes, std::ios::end).ignore(kBytes, '\n')) in.clear();  // it is shorter
@@ -73,7 +73,7 @@ std::string cluster_log_tail(const cmdutil::LocalCluster& cluster) {
 }
 
 bool is_dashboard_served() {
-  const UniqueFd lock(::open(cmdutil::kImageDashboardLock, O_RDWR | O_CLOEXEC));
+  const UniqueFd lock(::open(kImageDashboardLock, O_RDWR | O_CLOEXEC));
   return lock && ::lockf(lock.get(), F_TEST, 0) != 0;
 }
 
@@ -94,8 +94,8 @@ class ContainerInit {
   }
 
   // Serves the dashboard until the container is stopped. Fails if the cluster ends by itself.
-  Result<void> serve(const cmdutil::LocalCluster& cluster) {
-    SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  Result<void> serve(const LocalCluster& cluster) {
+    SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
     const UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     const std::vector<std::string> dashboard = {"open", cluster.name(), "--address",
                                                 owner_ports_address(settings)};
@@ -148,7 +148,7 @@ class ContainerInit {
 
 Result<int> entrypoint_main(cmdutil::CommandLine& line) {
   line.set_name("skiff");
-  if (!cmdutil::in_container_image()) return bad_request("this is not skiff's container image");
+  if (!in_container_image()) return bad_request("this is not skiff's container image");
   ContainerInit init;
   const std::vector<std::string>& args = line.args();
   const std::string command = args.empty() ? "" : args.front();
@@ -159,7 +159,7 @@ Result<int> entrypoint_main(cmdutil::CommandLine& line) {
   }
   SKIFF_TRY(const UniqueFd lock, lock_container_volume());
   SKIFF_TRY(const int code, init.run(args));
-  for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all()) {
+  for (const LocalCluster& cluster : LocalCluster::all()) {
     if (cluster.supervisor() == 0) continue;
     const Result<void> served = code == 0 ? init.serve(cluster) : Result<void>();
     const std::vector<std::string> stop_all = {"stop", "--all"};

@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <set>
 
+#include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
 #include "cluster/staging.hpp"
 #include "commands/commands.hpp"
@@ -14,6 +15,7 @@
 #include "nodes/node_readiness.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/views/clientcmd.hpp"
+#include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/cluster_selector.hpp"
@@ -56,7 +58,7 @@ struct ListedCluster {
   }
 };
 
-ListedCluster describe_cluster(const cmdutil::LocalCluster& cluster) {
+ListedCluster describe_cluster(const LocalCluster& cluster) {
   ListedCluster out{cluster.name(), cluster.directory(), "invalid"};
   const auto s = cluster.settings();
   if (!s) return out;
@@ -74,10 +76,9 @@ ListedCluster describe_cluster(const cmdutil::LocalCluster& cluster) {
 
 std::vector<ListedCluster> describe_clusters() {
   std::vector<ListedCluster> out;
-  for (const cmdutil::LocalCluster& cluster : cmdutil::LocalCluster::all())
-    out.push_back(describe_cluster(cluster));
+  for (const LocalCluster& cluster : LocalCluster::all()) out.push_back(describe_cluster(cluster));
   const auto config = cmdutil::user_kubeconfig();
-  for (const cmdutil::RootCluster& c : cmdutil::root_clusters(config ? *config : Value())) {
+  for (const cmdutil::RootCluster& c : root_clusters(config ? *config : Value())) {
     out.push_back({.name = c.name, .status = "unknown", .server = c.server, .context = c.context});
   }
   return out;
@@ -97,37 +98,37 @@ void print_clusters(const std::vector<ListedCluster>& clusters) {
 }
 
 // Waits for a `skiff save`, which needs the processes to stay as they are.
-Result<void> signal_locked(const cmdutil::LocalCluster& cluster, int number) {
+Result<void> signal_locked(const LocalCluster& cluster, int number) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   return signal_cluster(cluster, number);
 }
 
-Result<void> stop(const cmdutil::LocalCluster& cluster) {
+Result<void> stop(const LocalCluster& cluster) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
   return stop_supervisor(cluster, SIGTERM);
 }
 
-bool has_context_in(const cmdutil::LocalCluster& cluster, const std::string& kubeconfig) {
+bool has_context_in(const LocalCluster& cluster, const std::string& kubeconfig) {
   const auto is_same_file = [&](const std::string& file) {
     std::error_code ec;
     return std::filesystem::equivalent(file, kubeconfig, ec);
   };
   const auto settings = cluster.settings();
   return is_same_file(cluster.kubeconfig()) ||
-         (settings && std::ranges::any_of(settings->contexts, is_same_file,
-                                          &cmdutil::AddedContext::kubeconfig));
+         (settings &&
+          std::ranges::any_of(settings->contexts, is_same_file, &AddedContext::kubeconfig));
 }
 
 // Whether this runs under sudo, and the cluster belongs to the invoking user instead of root.
-bool belongs_to_sudo_user(const cmdutil::LocalCluster& cluster) {
+bool belongs_to_sudo_user(const LocalCluster& cluster) {
   if (!cmdutil::sudo_user()) return false;
   struct stat status {};
   if (::stat(cluster.directory().c_str(), &status) == 0 && status.st_uid != 0) return true;
-  return !cluster.directory().starts_with(cmdutil::clusters_directory());
+  return !cluster.directory().starts_with(clusters_directory());
 }
 
 // Such a cluster is deleted only by its name.
-bool belongs_to_other_user(const cmdutil::LocalCluster& cluster) {
+bool belongs_to_other_user(const LocalCluster& cluster) {
   struct stat status {};
   return belongs_to_sudo_user(cluster) || ::stat(cluster.directory().c_str(), &status) != 0 ||
          status.st_uid != ::geteuid();
@@ -135,26 +136,26 @@ bool belongs_to_other_user(const cmdutil::LocalCluster& cluster) {
 
 // The cluster that `skiff down` means without a name. The current context says nothing about that:
 // any other command may have changed it.
-Result<cmdutil::LocalCluster> only_candidate(const std::string& kubeconfig) {
-  std::vector<cmdutil::LocalCluster> found = cmdutil::LocalCluster::all();
-  std::erase_if(found, [&](const cmdutil::LocalCluster& c) {
+Result<LocalCluster> only_candidate(const std::string& kubeconfig) {
+  std::vector<LocalCluster> found = LocalCluster::all();
+  std::erase_if(found, [&](const LocalCluster& c) {
     return belongs_to_other_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
   });
-  const auto current = cmdutil::ClusterSelector{"", "", kubeconfig, ""}.select_local();
+  const auto current = select_local({.kubeconfig = kubeconfig});
   // Either there is none, or the user may mean a cluster of root.
   if (!current && (found.empty() || current.error().code == Code::forbidden))
     return current.error();
   if (found.size() == 1 && (found[0].name() == "default" || !kubeconfig.empty())) return found[0];
   if (found.empty()) found.push_back(*current);
   std::string message = "failed to choose a cluster to delete; name one of:";
-  for (const cmdutil::LocalCluster& one : found) message += " " + one.name();
+  for (const LocalCluster& one : found) message += " " + one.name();
   return bad_request(message);
 }
 
 enum class LifecycleAction : std::uint8_t { start, change, remove };
 
 struct Selection {
-  std::vector<cmdutil::LocalCluster> clusters;
+  std::vector<LocalCluster> clusters;
   bool yes = false;
 };
 
@@ -187,7 +188,7 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   if (name_in_file) names.push_back(*name_in_file);
   if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
   if (all) {
-    out.clusters = cmdutil::LocalCluster::all();
+    out.clusters = LocalCluster::all();
     if (removes) std::erase_if(out.clusters, belongs_to_other_user);
     return out;
   }
@@ -195,15 +196,15 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
     names.push_back(std::exchange(selector.cluster, ""));
   if (names.empty()) {
     const bool unnamed = removes && selector.context.empty();
-    SKIFF_TRY(cmdutil::LocalCluster cluster,
-              unnamed ? only_candidate(selector.kubeconfig) : selector.select_local());
+    SKIFF_TRY(LocalCluster cluster,
+              unnamed ? only_candidate(selector.kubeconfig) : select_local(selector));
     out.clusters.push_back(std::move(cluster));
   }
   const std::string kubeconfig = std::exchange(selector.kubeconfig, "");
   for (const std::string& name : std::set(names.begin(), names.end())) {
     cmdutil::ClusterSelector one = selector;
     SKIFF_CHECK(one.set_name(name));
-    SKIFF_TRY(cmdutil::LocalCluster cluster, one.select_local());
+    SKIFF_TRY(LocalCluster cluster, select_local(one));
     if (!kubeconfig.empty() && !has_context_in(cluster, kubeconfig)) {
       return bad_request("the cluster \"" + name + "\" has no context in " + kubeconfig);
     }
@@ -212,11 +213,11 @@ Result<Selection> parse_clusters(cmdutil::CommandLine& line, const char* usage,
   return out;
 }
 
-std::string name_and_directory(const cmdutil::LocalCluster& cluster) {
+std::string name_and_directory(const LocalCluster& cluster) {
   return fmt::format("the cluster \"{}\" in {}", cluster.name(), cluster.directory());
 }
 
-Result<void> check_may_delete(const cmdutil::LocalCluster& cluster) {
+Result<void> check_may_delete(const LocalCluster& cluster) {
   if (!belongs_to_sudo_user(cluster)) return {};
   return Error{Code::forbidden, name_and_directory(cluster) +
                                     " does not belong to root; run this command without sudo"};
@@ -224,7 +225,7 @@ Result<void> check_may_delete(const cmdutil::LocalCluster& cluster) {
 
 Result<void> confirm_down(const Selection& selection) {
   std::vector<std::string> targets;
-  for (const cmdutil::LocalCluster& cluster : selection.clusters) {
+  for (const LocalCluster& cluster : selection.clusters) {
     SKIFF_CHECK(check_may_delete(cluster));
     const std::string target = name_and_directory(cluster);
     targets.push_back(has_save(cluster) ? target + " and its saved state" : target);
@@ -234,12 +235,12 @@ Result<void> confirm_down(const Selection& selection) {
 }
 
 Result<int> run_on_clusters(cmdutil::CommandLine& line, const char* usage, const char* done,
-                            Result<void> (*change)(const cmdutil::LocalCluster& cluster),
+                            Result<void> (*change)(const LocalCluster& cluster),
                             LifecycleAction action = LifecycleAction::change) {
   SKIFF_TRY(const Selection selection, parse_clusters(line, usage, action));
   if (action == LifecycleAction::remove) SKIFF_CHECK(confirm_down(selection));
   int code = 0;
-  for (const cmdutil::LocalCluster& cluster : selection.clusters) {
+  for (const LocalCluster& cluster : selection.clusters) {
     const Result<void> changed = change(cluster);
     if (changed) print_out("Cluster \"{}\" {}.\n", cluster.name(), done);
     if (!changed) code = line.report(changed.error());
@@ -249,19 +250,18 @@ Result<int> run_on_clusters(cmdutil::CommandLine& line, const char* usage, const
 
 }  // namespace
 
-Result<void> delete_cluster(const cmdutil::LocalCluster& cluster) {
+Result<void> delete_cluster(const LocalCluster& cluster) {
   SKIFF_CHECK(check_may_delete(cluster));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
-  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(
       stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto cluster_kubeconfig = cluster.read_kubeconfig();
   // The contexts go first: only the cluster's files show which entries are its own.
   Result<void> result;
-  for (const cmdutil::AddedContext& added : std::exchange(settings.contexts, {})) {
-    const Result<void> removed = cluster_kubeconfig
-                                     ? cmdutil::unmerge_kubeconfig(added, *cluster_kubeconfig)
-                                     : cluster_kubeconfig.error();
+  for (const AddedContext& added : std::exchange(settings.contexts, {})) {
+    const Result<void> removed = cluster_kubeconfig ? unmerge_kubeconfig(added, *cluster_kubeconfig)
+                                                    : cluster_kubeconfig.error();
     if (result && !removed)
       result = annotate(removed.error(), "failed to remove context " + added.name);
   }
@@ -291,13 +291,13 @@ Result<int> ls_main(cmdutil::CommandLine& line) {
 Result<int> pause_main(cmdutil::CommandLine& line) {
   return run_on_clusters(
       line, "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume",
-      "is paused", [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGSTOP); });
+      "is paused", [](const LocalCluster& c) { return signal_locked(c, SIGSTOP); });
 }
 
 Result<int> resume_main(cmdutil::CommandLine& line) {
   return run_on_clusters(line, "usage: skiff resume [NAME...]      resume a paused local cluster",
                          "resumed",
-                         [](const cmdutil::LocalCluster& c) { return signal_locked(c, SIGCONT); });
+                         [](const LocalCluster& c) { return signal_locked(c, SIGCONT); });
 }
 
 Result<int> stop_main(cmdutil::CommandLine& line) {
@@ -331,7 +331,7 @@ Result<int> down_main(cmdutil::CommandLine& line) {
       delete_cluster, LifecycleAction::remove);
   const std::string now = current_context();
   if (now == before) return code;
-  if (now.empty() || now == cmdutil::kNoContext) {
+  if (now.empty() || now == kNoContext) {
     print_out("kubectl now has no context; choose one with kubectl config use-context.\n");
   } else {
     print_out("kubectl now uses the context {}.\n", now);

@@ -6,6 +6,7 @@
 
 #include <csignal>
 
+#include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
 #include "commands/commands.hpp"
 #include "network/host_names.hpp"
@@ -33,17 +34,16 @@ constexpr const char* kConnectUsage =
     "cluster.\n";
 constexpr Duration kNodeTimeout = 60s;
 
-Result<cmdutil::LocalCluster> running_cluster(const cmdutil::ClusterSelector& selector) {
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
+Result<LocalCluster> running_cluster(const cmdutil::ClusterSelector& selector) {
+  SKIFF_TRY(const LocalCluster cluster, select_local(selector));
   SKIFF_CHECK(cluster.become_owner());
   SKIFF_CHECK(cluster.require_running());
   return cluster;
 }
 
 // Records whether the supervisor should leave the node stopped, and tells it.
-Result<void> set_stopped(const cmdutil::LocalCluster& cluster, const std::string& node,
-                         bool stopped) {
-  SKIFF_TRY(cmdutil::LocalClusterSettings settings, cluster.settings());
+Result<void> set_stopped(const LocalCluster& cluster, const std::string& node, bool stopped) {
+  SKIFF_TRY(LocalClusterSettings settings, cluster.settings());
   std::erase(settings.stopped_nodes, node);
   if (stopped) settings.stopped_nodes.push_back(node);
   SKIFF_CHECK(cluster.save(settings));
@@ -51,8 +51,8 @@ Result<void> set_stopped(const cmdutil::LocalCluster& cluster, const std::string
   return {};
 }
 
-Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string node, bool force) {
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+Task<Result<void>> stop_node(Env env, LocalCluster cluster, std::string node, bool force) {
+  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster.settings());
   if (settings.number_of_node(node) == 1) {
     co_return bad_request(
         node + " runs the control plane; stop the whole cluster with skiff stop " + cluster.name());
@@ -74,14 +74,14 @@ Task<Result<void>> stop_node(Env env, cmdutil::LocalCluster cluster, std::string
   co_return Result<void>();
 }
 
-Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::string node,
+Task<Result<void>> start_node(Env env, LocalCluster cluster, std::string node,
                               std::optional<Duration> wait) {
   SKIFF_CO_TRY(const Duration usual, default_wait());
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   NodeWaiter waiter(env, cluster);
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));
   if (wait == Duration::zero()) co_return Result<void>();
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster.settings());
   const std::int64_t number = settings.number_of_node(node);
   const auto ready = co_await waiter.wait(number, number, NodeStage::ready, wait.value_or(usual));
   if (!ready) co_return unavailable(ready.error().message + "\nLog: " + cluster.file("log"));
@@ -90,7 +90,7 @@ Task<Result<void>> start_node(Env env, cmdutil::LocalCluster cluster, std::strin
 }
 
 // `kinds` are names in /proc/PID/ns. Also enters the user namespace of a rootless cluster.
-Result<void> enter_namespaces(const cmdutil::LocalCluster& cluster, const std::string& node,
+Result<void> enter_namespaces(const LocalCluster& cluster, const std::string& node,
                               std::vector<std::string> kinds) {
   SKIFF_TRY(const pid_t machine, find_machine(cluster, node));
   if (::geteuid() != 0) kinds.insert(kinds.begin(), "user");
@@ -118,7 +118,7 @@ Error execute(std::vector<std::string> command) {
   return errno_error(errno, "failed to run " + command.front());
 }
 
-Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::string& node,
+Result<int> run_node_shell(const LocalCluster& cluster, const std::string& node,
                            std::vector<std::string> command) {
   SKIFF_CHECK(enter_namespaces(cluster, node, {"net", "uts", "ipc", "pid", "mnt"}));
   ::setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 1);
@@ -133,7 +133,7 @@ Result<int> run_node_shell(const cmdutil::LocalCluster& cluster, const std::stri
 }
 
 // Bind-mounts a file with `text` over `path`, in this process's mount namespace.
-Result<void> mount_text_over(const cmdutil::LocalCluster& cluster, const std::string& path,
+Result<void> mount_text_over(const LocalCluster& cluster, const std::string& path,
                              const std::string& text) {
   const std::string source = cluster.file("connect/" + path.substr(path.rfind('/') + 1));
   if (const auto present = files::read(source); !present || *present != text) {
@@ -144,8 +144,8 @@ Result<void> mount_text_over(const cmdutil::LocalCluster& cluster, const std::st
 }
 
 // Resolves names as a pod in the namespace "default" does.
-Result<void> use_cluster_dns(const cmdutil::LocalCluster& cluster) {
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+Result<void> use_cluster_dns(const LocalCluster& cluster) {
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   const daemon::Addresses& given = options.node.cluster.nameservers;
   const daemon::Addresses servers = given.empty() ? options.node.cluster_dns() : given;
@@ -182,8 +182,8 @@ Result<int> node_main(cmdutil::CommandLine& line) {
                 kNodeUsage, {{"stop", {1}, {"force"}}, {"start", {1}, {"wait"}}, {"shell", {1}}}));
   const std::string& verb = words[0];
   if (!command.empty() && verb != "shell") return line.usage_error();
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const LocalCluster cluster, running_cluster(selector));
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   const std::int64_t number = settings.number_of_node(words[1]);
   if (number < 1 || number > settings.nodes) {
     return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + words[1] +
@@ -205,8 +205,8 @@ Result<int> connect_main(cmdutil::CommandLine& line) {
   if (!words.empty()) {
     return bad_request("unexpected argument \"" + words[0] + "\"; put -- before a command");
   }
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, running_cluster(selector));
-  SKIFF_CHECK(enter_namespaces(cluster, cmdutil::node_name(1), {"net"}));
+  SKIFF_TRY(const LocalCluster cluster, running_cluster(selector));
+  SKIFF_CHECK(enter_namespaces(cluster, node_name(1), {"net"}));
   SKIFF_CHECK(use_cluster_dns(cluster));
   return execute(std::move(command));
 }

@@ -6,19 +6,19 @@
 #include "cluster/operations.hpp"
 #include "commands/commands.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/http/client.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
 class Tour {
  public:
-  Tour(cmdutil::LocalCluster cluster, std::int64_t pace_ms)
+  Tour(LocalCluster cluster, std::int64_t pace_ms)
       : cluster_(std::move(cluster)), pace_ms_(pace_ms) {
     std::error_code ec;
     program_ = std::filesystem::read_symlink("/proc/self/exe", ec);
@@ -98,7 +98,7 @@ class Tour {
 
   // Where the Service's node port is on this machine.
   std::string service_address() const {
-    for (const cmdutil::ForwardedAddress& port : cluster_.forwarded_addresses()) {
+    for (const ForwardedAddress& port : cluster_.forwarded_addresses()) {
       if (port.name == "default/web:80") return port.address;
     }
     return "";
@@ -165,7 +165,7 @@ class Tour {
     failed_ = true;
   }
 
-  cmdutil::LocalCluster cluster_;
+  LocalCluster cluster_;
   std::int64_t pace_ms_;
   std::string program_;
   bool failed_ = false;
@@ -184,7 +184,7 @@ Result<int> tour_main(cmdutil::CommandLine& line) {
       "and undo\n\n"
       "Takes under a minute and needs no network access.\n";
   SKIFF_CHECK(line.parse(usage));
-  const auto cluster = cmdutil::LocalCluster::named("tour");
+  const auto cluster = LocalCluster::named("tour");
   if (cluster->exists()) {  // the tour would change it and then delete it
     return bad_request(
         "failed to create cluster \"tour\": it already exists; remove it with skiff down tour");

@@ -27,6 +27,7 @@
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
+#include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -53,14 +54,14 @@ struct SupervisorStart {
 };
 
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
-Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const SupervisorStart& start) {
+Result<pid_t> start_supervisor(const LocalCluster& cluster, const SupervisorStart& start) {
   std::error_code ec;  // nodes cannot follow symbolic links on the host
   const std::string program = fs::read_symlink("/proc/self/exe", ec);
   const DelegatedScope scope = find_delegated_scope();
   std::vector<std::string> command = scope.command;
   command.insert(command.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
   std::set<std::string> directories;
-  for (const cmdutil::LocalCluster& one : cmdutil::LocalCluster::all()) {
+  for (const LocalCluster& one : LocalCluster::all()) {
     directories.insert(fs::path(one.directory()).parent_path());
   }
   directories.insert(fs::path(cluster.directory()).parent_path());
@@ -73,9 +74,9 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
   }
   auto variables = daemon::local_proxy_environment(
       cluster.file("proxy.env"), wellknown::kLocalNetworks + std::string(",") + kHostName,
-      kHostLoopbackName, cmdutil::kHostRoot);
+      kHostLoopbackName, kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
-  if (cmdutil::in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
+  if (in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
   std::ranges::move(session_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   const std::string path = cluster.file("log");
@@ -87,8 +88,8 @@ Result<pid_t> start_supervisor(const cmdutil::LocalCluster& cluster, const Super
 }
 
 // Saves the settings and has the supervisor apply them, starting it if necessary.
-Task<Result<void>> apply_settings(Env env, cmdutil::LocalCluster cluster,
-                                  cmdutil::LocalClusterSettings settings, SupervisorStart start) {
+Task<Result<void>> apply_settings(Env env, LocalCluster cluster, LocalClusterSettings settings,
+                                  SupervisorStart start) {
   SKIFF_CO_CHECK(cluster.save(settings));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
     if (cluster.paused()) SKIFF_CO_CHECK(signal_cluster(cluster, SIGCONT));
@@ -105,8 +106,7 @@ Task<Result<void>> apply_settings(Env env, cmdutil::LocalCluster cluster,
 }
 
 // The name of a node above `after.nodes` that holds data of the volume, or "".
-std::string removed_node_with_data(const cmdutil::LocalCluster& cluster,
-                                   const cmdutil::LocalClusterSettings& after,
+std::string removed_node_with_data(const LocalCluster& cluster, const LocalClusterSettings& after,
                                    api::corev1::PersistentVolume object) {
   const std::int64_t nodes = after.nodes;
   const auto& owner = object.labels()[wellknown::local_path::kNode];
@@ -119,15 +119,15 @@ std::string removed_node_with_data(const cmdutil::LocalCluster& cluster,
   const auto& path = wellknown::volume_path(spec);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
-    const bool empty = fs::is_empty(cluster.file(cmdutil::node_name(number)) + "/root/" + path, ec);
+    const bool empty = fs::is_empty(cluster.file(node_name(number)) + "/root/" + path, ec);
     if (!empty && ec != std::errc::no_such_file_or_directory) return after.name_of_node(number);
   }
   return "";
 }
 
 // Fails if a node above `after.nodes` holds the data of a volume that is still claimed or retained.
-Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalCluster cluster,
-                                 cmdutil::LocalClusterSettings after) {
+Task<Result<void>> check_volumes(client::HttpClient* client, LocalCluster cluster,
+                                 LocalClusterSettings after) {
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, {}));
   const auto refuse = [](const std::string& node, const std::string& reason) {
     return Error{Code::conflict, "failed to remove " + node + ": it holds " + reason};
@@ -149,7 +149,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalClust
   }
   for (std::int64_t number = after.nodes + 1; number <= kMaxMachines; ++number) {
     std::error_code ec;
-    const std::string storage = cluster.file(cmdutil::node_name(number) + "/storage");
+    const std::string storage = cluster.file(node_name(number) + "/storage");
     for (const auto& entry : fs::directory_iterator(storage, ec)) {
       const std::string name = entry.path().filename();
       if (name.starts_with('.') || names.contains(name)) continue;
@@ -163,7 +163,7 @@ Task<Result<void>> check_volumes(client::HttpClient* client, cmdutil::LocalClust
 
 // Deletes what is left of a node that the supervisor no longer runs. The directory goes last, so
 // that an interrupted removal is repeated.
-Task<Result<void>> remove_node(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
+Task<Result<void>> remove_node(Env env, LocalCluster cluster, client::HttpClient* client,
                                std::string name, std::string directory) {
   constexpr int kTries = 1000;
   for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
@@ -195,8 +195,7 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 }
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.
-Task<Result<void>> add_standard_class(client::HttpClient* client,
-                                      cmdutil::LocalClusterSettings settings) {
+Task<Result<void>> add_standard_class(client::HttpClient* client, LocalClusterSettings settings) {
   SKIFF_CO_TRY(const auto options, server::parse_server_options(settings.server_flags));
   if (options.node.disabled("local-storage")) co_return Result<void>();
   Value storage_class = wellknown::local_path_class();
@@ -234,12 +233,11 @@ Result<StartGoal> start_goal(const UpArguments& requested, bool is_new) {
 }
 
 // Changes the cluster from the settings `before` to `after`.
-Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
-                                     cmdutil::LocalClusterSettings before,
-                                     cmdutil::LocalClusterSettings after, SupervisorStart start,
+Task<Result<void>> reconcile_cluster(Env env, LocalCluster cluster, LocalClusterSettings before,
+                                     LocalClusterSettings after, SupervisorStart start,
                                      StartGoal goal) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
-  cmdutil::LocalClusterSettings first = after;
+  LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
   first.labels = before.labels;
   NodeWaiter waiter(env, cluster);
@@ -248,7 +246,7 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
   const Result<void> ready = co_await waiter.wait(1, after.nodes, goal.stage, goal.limit);
   if (!ready && ready.error().code != Code::timeout) co_return ready;
   client::HttpClient* client = waiter.admin();
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings running, cluster.settings());
+  SKIFF_CO_TRY(const LocalClusterSettings running, cluster.settings());
   after.port = running.port;
   after.registry_port = running.registry_port;
   if (after.nodes < first.nodes) {
@@ -259,7 +257,7 @@ Task<Result<void>> reconcile_cluster(Env env, cmdutil::LocalCluster cluster,
     SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, start));
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
-    const std::string name = cmdutil::node_name(number);
+    const std::string name = node_name(number);
     if (!cmdutil::path_exists(cluster.file(name))) continue;
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, after.name_of_node(number), name));
   }
@@ -292,9 +290,9 @@ bool has_kubectl() {
 }
 
 // Prints how to access the cluster and suggests next steps.
-void print_next_steps(std::FILE* out, const cmdutil::LocalCluster& cluster,
-                      const cmdutil::LocalClusterSettings& settings) {
-  if (cmdutil::in_container_image()) {  // the host's ports and the container's name are unknown
+void print_next_steps(std::FILE* out, const LocalCluster& cluster,
+                      const LocalClusterSettings& settings) {
+  if (in_container_image()) {  // the host's ports and the container's name are unknown
     print_to(out,
              "Kubeconfig: docker cp CONTAINER:{} kubeconfig\n"
              "Ports in the container: API {}, registry {}; skiff ls shows the others.\n",
@@ -304,7 +302,7 @@ void print_next_steps(std::FILE* out, const cmdutil::LocalCluster& cluster,
   print_to(out, "{} now uses this cluster (context {} in {}).\n",
            has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
            settings.contexts.back().name, settings.contexts.back().kubeconfig);
-  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
+  for (const ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != "ingress:http") continue;
     const std::string number = port.address.substr(port.address.find(':'));
     const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
@@ -312,7 +310,7 @@ void print_next_steps(std::FILE* out, const cmdutil::LocalCluster& cluster,
              number == ":80" ? "" : number);
   }
   print_to(out, "Registry: localhost:{}\n", settings.registry_port);
-  for (const cmdutil::ForwardedAddress& port : cluster.forwarded_addresses()) {
+  for (const ForwardedAddress& port : cluster.forwarded_addresses()) {
     if (port.name != kServiceProxyName) continue;
     print_to(out,
              "Services: http://NAME.NAMESPACE.svc.localhost{}    or: skiff connect -- COMMAND\n",
@@ -321,15 +319,15 @@ void print_next_steps(std::FILE* out, const cmdutil::LocalCluster& cluster,
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cmdutil::sudo_user() ? "sudo " : "";
   if (!cmdutil::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
-    prefix += "SKIFF_CLUSTERS=" + cmdutil::shell_word(cmdutil::clusters_directory()) + " ";
+    prefix += "SKIFF_CLUSTERS=" + cmdutil::shell_word(clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
   print_to(out, "Dashboard: skiff open {}    Demo: skiff tour    Delete: {}skiff down {}\n", name,
            prefix, name);
 }
 
-Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, cmdutil::LocalCluster::named(name));
+Result<LocalCluster> resolve_cluster(const std::string& name) {
+  SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
   SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
   const auto existing = cmdutil::ClusterSelector{name, "", "", ""}.select();
   if (existing && existing->root_cluster) return existing->root_cluster->needs_sudo();
@@ -337,7 +335,7 @@ Result<cmdutil::LocalCluster> resolve_cluster(const std::string& name) {
 }
 
 // Returns the path of a private copy.
-Result<std::string> copy_cluster_log(const cmdutil::LocalCluster& cluster) {
+Result<std::string> copy_cluster_log(const LocalCluster& cluster) {
   constexpr std::string_view kSuffix = ".log";
   SKIFF_TRY(const std::string text, files::read(cluster.file("log"), 64U << 20U));
   std::error_code ec;
@@ -349,7 +347,7 @@ Result<std::string> copy_cluster_log(const cmdutil::LocalCluster& cluster) {
 }
 
 // Deletes a new cluster that has failed to start, and adds to `cause` where its log is kept.
-Error discard_cluster(const cmdutil::LocalCluster& cluster, Error cause) {
+Error discard_cluster(const LocalCluster& cluster, Error cause) {
   Result<void> removed = stop_supervisor(cluster, SIGINT);
   if (cause.code != Code::canceled && cmdutil::path_exists(cluster.file("log"))) {
     const Result<std::string> copy = copy_cluster_log(cluster);
@@ -361,11 +359,10 @@ Error discard_cluster(const cmdutil::LocalCluster& cluster, Error cause) {
 }
 
 // Reverts the settings of a failed command, except for what a running cluster depends on.
-Result<void> restore_settings(const cmdutil::LocalCluster& cluster,
-                              cmdutil::LocalClusterSettings before) {
+Result<void> restore_settings(const LocalCluster& cluster, LocalClusterSettings before) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.save(before);
-  SKIFF_TRY(cmdutil::LocalClusterSettings running, cluster.settings());
+  SKIFF_TRY(LocalClusterSettings running, cluster.settings());
   running.allow_host_ports = std::move(before.allow_host_ports);
   SKIFF_CHECK(cluster.save(running));
   ::kill(supervisor, SIGHUP);
@@ -392,7 +389,7 @@ Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
 }
 
 Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
-  SKIFF_CO_TRY(const cmdutil::LocalCluster cluster, resolve_cluster(requested.name));
+  SKIFF_CO_TRY(const LocalCluster cluster, resolve_cluster(requested.name));
   std::optional<ClusterLock> lock;
   if (held == nullptr) {
     SKIFF_CO_TRY(ClusterLock acquired, ClusterLock::acquire_intact(cluster));
@@ -402,14 +399,13 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   if (requested.must_be_new && !is_new)
     co_return Error{Code::already_exists, "the cluster \"" + cluster.name() + "\" already exists"};
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
-  Result<cmdutil::LocalClusterSettings> wanted = settings_for(cluster, requested);
+  Result<LocalClusterSettings> wanted = settings_for(cluster, requested);
   if (!wanted && requested.is_new_copy) co_return discard_cluster(cluster, wanted.error());
-  SKIFF_CO_TRY(cmdutil::LocalClusterSettings settings, std::move(wanted));
+  SKIFF_CO_TRY(LocalClusterSettings settings, std::move(wanted));
   SKIFF_CO_TRY(const StartGoal goal, start_goal(requested, is_new));
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings before,
-               is_new ? Result<cmdutil::LocalClusterSettings>(cmdutil::LocalClusterSettings())
-                      : cluster.settings());
-  if (is_new) SKIFF_CO_CHECK(cmdutil::check_context_is_free(settings, requested.kubeconfig));
+  SKIFF_CO_TRY(const LocalClusterSettings before,
+               is_new ? Result<LocalClusterSettings>(LocalClusterSettings()) : cluster.settings());
+  if (is_new) SKIFF_CO_CHECK(check_context_is_free(settings, requested.kubeconfig));
   if (settings.nodes < before.nodes && !requested.yes) {
     const std::string last =
         settings.nodes + 1 == before.nodes ? "" : " to " + before.name_of_node(before.nodes);
@@ -426,7 +422,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   const std::string log_line = "\nLog: " + cluster.file("log");
   if (!ready && ready.error().reason != kNodeNotReady) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
-    const std::string blocker = ended ? cmdutil::userns_blocker() : "";
+    const std::string blocker = ended ? userns_blocker() : "";
     Error cause = blocker.empty() ? ready.error() : Error{Code::forbidden, blocker};
     if (is_new || requested.is_new_copy) co_return discard_cluster(cluster, cause);
     const Result<void> undone = restore_settings(cluster, before);
@@ -435,7 +431,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
     co_return cause;
   }
   SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
-  const Result<void> merged = cmdutil::merge_kubeconfig(cluster, settings, requested.kubeconfig);
+  const Result<void> merged = merge_kubeconfig(cluster, settings, requested.kubeconfig);
   std::FILE* const out = requested.output;
   const double seconds = std::chrono::duration<double>(env.clock->now() - start_time).count();
   print_to(out, "Cluster \"{}\" is {}: {} node{}, after {:.2f} s.\n", cluster.name(),

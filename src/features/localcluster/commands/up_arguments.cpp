@@ -41,11 +41,10 @@ Result<std::string> parse_host_path(std::string_view text) {
       .string();
 }
 
-Result<cmdutil::NodeMount> parse_existing_mount(std::string_view text) {
+Result<NodeMount> parse_existing_mount(std::string_view text) {
   const std::size_t end = std::min(text.find(':'), text.size());
   SKIFF_TRY(const std::string source, parse_host_path(text.substr(0, end)));
-  SKIFF_TRY(cmdutil::NodeMount mount,
-            cmdutil::NodeMount::parse(source + std::string(text.substr(end))));
+  SKIFF_TRY(NodeMount mount, NodeMount::parse(source + std::string(text.substr(end))));
   if (!cmdutil::path_exists(mount.source)) return errno_error(errno, mount.source);
   std::error_code ec;
   if (mount.squash && !fs::is_directory(source, ec)) return bad_request("squash needs a directory");
@@ -62,7 +61,7 @@ Result<std::string> parse_image_source(std::string_view text) {
 
 // The flags without a variable are server flags, which normalize_arguments() passes on.
 void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
-  cmdutil::LocalClusterSettings& v = a.values;
+  LocalClusterSettings& v = a.values;
   f.add("file", &a.file, "FILE",
         "YAML cluster file whose keys are name, server-flags and the names of these flags, or a "
         "configuration of kind",
@@ -93,8 +92,7 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         "host paths to share with all nodes; MODE is ro, or squash to let every user write as you",
         parse_existing_mount);
   f.add("share-home", &v.share_home, "MODE",
-        "share your home directory with the nodes: none (default), ro or rw",
-        cmdutil::parse_home_sharing);
+        "share your home directory with the nodes: none (default), ro or rw", parse_home_sharing);
   f.add("logins", &v.logins, "",
         "use your Docker and Podman logins, and their images (default true, except with kind's "
         "configuration; --logins=false to disable)");
@@ -155,7 +153,7 @@ Result<void> check_nodes_exist(const char* flag, const std::vector<Entry>& entri
   for (const Entry& entry : entries) {
     if (entry.node <= nodes) continue;
     return bad_request(fmt::format("{} {}: expected a node from node-1 to {}", flag,
-                                   entry.to_string(), cmdutil::node_name(nodes)));
+                                   entry.to_string(), node_name(nodes)));
   }
   return {};
 }
@@ -166,7 +164,7 @@ Result<void> check_port(const std::string& address, std::int64_t number) {
 }
 
 // Only gives early and clear errors: a port is taken when the supervisor listens on it.
-Result<void> check_ports(const cmdutil::LocalClusterSettings& s, const UpArguments& requested) {
+Result<void> check_ports(const LocalClusterSettings& s, const UpArguments& requested) {
   const std::int64_t port = requested.given.contains("port") ? s.port : 0;
   Result<void> api = check_port(s.address, port);
   if (api) api = check_port("127.0.0.1", port);
@@ -177,8 +175,7 @@ Result<void> check_ports(const cmdutil::LocalClusterSettings& s, const UpArgumen
 }
 
 // The flag whose change needs a restart, or "".
-std::string flag_needing_restart(const cmdutil::LocalClusterSettings& a,
-                                 const cmdutil::LocalClusterSettings& b) {
+std::string flag_needing_restart(const LocalClusterSettings& a, const LocalClusterSettings& b) {
   if (a.port != b.port) return "--port";
   if (a.registry_port != b.registry_port) return "--registry-port";
   if (a.address != b.address) return "--address";
@@ -216,9 +213,9 @@ bool may_unset(const std::string& flag, const std::vector<std::string>& requeste
 
 // The file of another tool replaces the nodes with their settings, which depend on each other. So
 // what it omits cannot be kept, and the file is refused if that could give access or lose data.
-Result<void> check_nodes_omit_nothing(const cmdutil::LocalClusterSettings& before,
+Result<void> check_nodes_omit_nothing(const LocalClusterSettings& before,
                                       const UpArguments& requested) {
-  const cmdutil::LocalClusterSettings& v = requested.values;
+  const LocalClusterSettings& v = requested.values;
   if (v.node_settings.empty()) return {};
   if (before.nodes > v.nodes && !requested.given.contains("nodes")) {
     return bad_request(fmt::format("{} lists no nodes, but the cluster has {}; list those to keep",
@@ -243,8 +240,8 @@ Result<void> check_nodes_omit_nothing(const cmdutil::LocalClusterSettings& befor
 }
 
 // Resets what a cluster file omits, except where that could give access or lose data.
-void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requested) {
-  const cmdutil::LocalClusterSettings defaults;
+void reset_omitted(LocalClusterSettings& s, const UpArguments& requested) {
+  const LocalClusterSettings defaults;
   std::vector<std::string> kept;
   const auto keep = [&](const char* flag, const auto& value, const auto& usual) {
     if (value != usual && !requested.given.contains(flag))
@@ -259,8 +256,8 @@ void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requeste
   s.publish.clear();
   s.allow_host_ports.clear();
   // A mount in a shared home directory hides or protects a part of it.
-  const bool shares_home = requested.values.share_home != cmdutil::HomeSharing::none;
-  std::erase_if(s.mounts, [&](const cmdutil::NodeMount& mount) {
+  const bool shares_home = requested.values.share_home != HomeSharing::none;
+  std::erase_if(s.mounts, [&](const NodeMount& mount) {
     if (!shares_home || requested.given.contains("mounts") || !is_in_home(s, mount.target))
       return true;
     kept.push_back("--mounts=" + mount.to_string());
@@ -279,7 +276,7 @@ void reset_omitted(cmdutil::LocalClusterSettings& s, const UpArguments& requeste
 }
 
 // Version 0.2.0 recorded its default like a choice. The record of a running cluster stays true.
-void end_unasked_sharing(const cmdutil::LocalCluster& cluster, cmdutil::LocalClusterSettings& s) {
+void end_unasked_sharing(const LocalCluster& cluster, LocalClusterSettings& s) {
   if (!s.shares_home_unasked()) return;
   if (cluster.supervisor() != 0) {
     print_err(
@@ -288,14 +285,14 @@ void end_unasked_sharing(const cmdutil::LocalCluster& cluster, cmdutil::LocalClu
         cluster.name());
     return;
   }
-  s.share_home = cmdutil::HomeSharing::none;
+  s.share_home = HomeSharing::none;
   print_err(
       "warning: the nodes no longer share your home directory and /host; to share folders, stop "
       "the cluster and run skiff up {} with --mounts FOLDER or --share-home rw\n",
       cluster.name());
 }
 
-void end_unasked_logins(const cmdutil::LocalCluster& cluster, cmdutil::LocalClusterSettings& s) {
+void end_unasked_logins(const LocalCluster& cluster, LocalClusterSettings& s) {
   if (!s.has_logins_unasked() || cluster.supervisor() != 0) return;
   s.logins = false;
   if (!cluster.exists()) return;
@@ -337,9 +334,9 @@ Result<std::string> name_in_cluster_file(std::string_view path) {
   return bad_request(a.file + " has no name; pass the cluster's name instead of the file");
 }
 
-Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
-                                                   const UpArguments& requested) {
-  cmdutil::LocalClusterSettings before;
+Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
+                                          const UpArguments& requested) {
+  LocalClusterSettings before;
   before.home = cmdutil::user_home().starts_with('/') ? cmdutil::user_home() : "";
   before.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
   before.image_cache = requested.image_cache;
@@ -350,8 +347,8 @@ Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& 
   if (requested.given.contains("image-cache") && before.image_cache != requested.image_cache) {
     return bad_request("--image-cache cannot be changed; delete the cluster and create it again");
   }
-  cmdutil::LocalClusterSettings s = before;
-  const cmdutil::LocalClusterSettings& v = requested.values;
+  LocalClusterSettings s = before;
+  const LocalClusterSettings& v = requested.values;
   SKIFF_CHECK(check_nodes_omit_nothing(before, requested));
   if (!requested.file.empty()) reset_omitted(s, requested);
   const auto is_set = [&](const char* flag) { return requested.given.contains(flag); };

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "cluster/operations.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "supervisor/supervisor.hpp"
 
 namespace skiff::localcluster {
@@ -26,7 +26,7 @@ struct UpArguments {
   std::optional<Duration> wait;  // for the nodes to be ready; unset: default_wait()
   std::set<std::string> given;   // names of the flags that were set
   // The values of those flags, with absolute paths.
-  cmdutil::LocalClusterSettings values;
+  LocalClusterSettings values;
   std::vector<std::string> images;  // image names, and absolute paths of archives
   std::FILE* output = stdout;       // for the result and the next steps
 };
@@ -39,8 +39,8 @@ Result<std::string> name_in_cluster_file(std::string_view path);
 
 // Returns the settings that the cluster should have. Fails with bad_request if a running cluster
 // would have to be restarted.
-Result<cmdutil::LocalClusterSettings> settings_for(const cmdutil::LocalCluster& cluster,
-                                                   const UpArguments& requested);
+Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
+                                          const UpArguments& requested);
 
 // Creates, starts or updates the cluster. Returns the exit code 0. In up.cpp.
 // Takes the ClusterLock, unless the caller has it in `held`.

@@ -47,7 +47,7 @@ std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
 // The kernel selects the destination itself as the source of a packet to one of those. If that
 // cannot be checked, the result is true, and a connection to another address fails.
 bool is_container_address(const Executor& executor, const tcp::endpoint& to) {
-  if (to.address().is_loopback() || !cmdutil::in_container_image()) return false;
+  if (to.address().is_loopback() || !in_container_image()) return false;
   udp::socket probe(executor);
   boost::system::error_code ec;
   probe.connect(udp::endpoint(to.address(), to.port()), ec);
@@ -83,7 +83,7 @@ Task<void> EgressProxy::stop() {
   co_await tasks_.cancel_and_join();
 }
 
-void EgressProxy::allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports) {
+void EgressProxy::allow_host_ports(const std::vector<AllowedPort>& ports) {
   host_ports_.clear();
   for (const auto& port : ports) host_ports_.insert(port.number);
 }

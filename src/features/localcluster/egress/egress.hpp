@@ -22,7 +22,7 @@ class EgressProxy {
   void start();
   Task<void> stop();  // before the destructor
   // Sets the ports of the host's loopback interface that new connections of pods may reach.
-  void allow_host_ports(const std::vector<cmdutil::AllowedPort>& ports);
+  void allow_host_ports(const std::vector<AllowedPort>& ports);
   // Redirects the nodes' pulls from these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
 

@@ -9,9 +9,9 @@
 #include <fstream>
 #include <optional>
 
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -49,11 +49,11 @@ bool has_descriptor(pid_t pid, const std::string& link) {
 bool is_socket_of_node(const boost::asio::ip::tcp::endpoint& from,
                        const boost::asio::ip::tcp::endpoint& to) {
   const std::string ends = in_socket_table(from) + " " + in_socket_table(to);
-  const std::vector<pid_t> processes = cmdutil::cluster_processes(::getpid());
+  const std::vector<pid_t> processes = cluster_processes(::getpid());
   if (processes.size() < 2) return false;
   const pid_t namespace_init = processes[1];
   for (const pid_t machine : processes) {
-    if (cmdutil::parent_process(machine) != namespace_init) continue;
+    if (parent_process(machine) != namespace_init) continue;
     const std::optional<std::string> link = find_socket_link(machine, ends);
     if (!link) continue;
     // Each container has a mount namespace of its own.

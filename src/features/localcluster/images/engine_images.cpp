@@ -99,8 +99,7 @@ bool nodes_have_users() {
 
 }  // namespace
 
-EngineImages::EngineImages(Env env, cmdutil::LocalCluster cluster,
-                           std::vector<HostSession> sessions)
+EngineImages::EngineImages(Env env, LocalCluster cluster, std::vector<HostSession> sessions)
     : env_(env),
       cluster_(std::move(cluster)),
       cache_(image_cache_of(cluster_)),
@@ -244,7 +243,7 @@ Task<http::Response> EngineImages::update(runtime::ImageReference name) {
 }
 
 Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
+  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster_.settings());
   const std::string server = settings.name_of_node(1), store = cluster_.file("node-1/images");
   // The node removes this at its next start if the supervisor is killed.
   const std::string directory = store + "/ingest/engine-" + env_.random->uuid();

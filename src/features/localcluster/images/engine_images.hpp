@@ -12,11 +12,11 @@
 
 #include "images/host_session.hpp"
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
 #include "skiff/node/runtime/images.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/commands/container_engines.hpp"
 
 namespace skiff::localcluster {
@@ -37,7 +37,7 @@ struct EngineImage {
 
 class EngineImages {
  public:
-  EngineImages(Env env, cmdutil::LocalCluster cluster, std::vector<HostSession> sessions);
+  EngineImages(Env env, LocalCluster cluster, std::vector<HostSession> sessions);
 
   // `client` is that of the cluster's API, and outlives this. Requests wait for it.
   void start(client::HttpClient& client);
@@ -66,7 +66,7 @@ class EngineImages {
   Task<Result<void>> load(EngineImage image, std::string name);
 
   Env env_;
-  cmdutil::LocalCluster cluster_;
+  LocalCluster cluster_;
   runtime::ImageCache cache_;
   std::vector<HostSession> sessions_;
   bool sets_owners_;  // the nodes have other users than root

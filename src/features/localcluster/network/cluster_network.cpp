@@ -67,8 +67,7 @@ IpAddress ClusterNetwork::address(int offset) const {
   return IpAddress::v4(first + static_cast<std::uint32_t>(number * kSize + offset));
 }
 
-Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
-                               const cmdutil::LocalClusterSettings& settings,
+Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSettings& settings,
                                const std::vector<std::string>& directories) {
   const int own = recorded_network(cluster.directory());
   // The members of a Raft group find each other by their addresses.
@@ -100,9 +99,9 @@ const ClusterNetwork& cluster_network() {
   return *claimed_network;
 }
 
-Result<std::string> node_api_url(const cmdutil::LocalCluster& cluster) {
+Result<std::string> node_api_url(const LocalCluster& cluster) {
   SKIFF_CHECK(cluster.require_running());  // another cluster may have the addresses otherwise
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   const ClusterNetwork network{recorded_network(cluster.directory())};
   SKIFF_TRY(auto route, netlink::Route::open());
   if (!route.link(network.host_link_name()))

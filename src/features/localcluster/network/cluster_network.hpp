@@ -11,9 +11,9 @@
 #include <string>
 #include <vector>
 
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -47,8 +47,7 @@ struct ClusterNetwork {
 
 // Chooses the addresses of `cluster`, which stay its own while the result is open. `directories`
 // contain the other clusters. Blocks. Call it once, before the first fork.
-Result<UniqueFd> claim_network(const cmdutil::LocalCluster& cluster,
-                               const cmdutil::LocalClusterSettings& settings,
+Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSettings& settings,
                                const std::vector<std::string>& directories);
 
 // What claim_network() has chosen. A supervisor and the processes that it forks serve one cluster.

@@ -104,8 +104,8 @@ std::string HostNames::translate(std::string response) {
                               *IpAddress::parse(kHostAddress));
 }
 
-Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster,
-                                     const cmdutil::LocalClusterSettings& settings) {
+Result<void> update_node_resolv_conf(const LocalCluster& cluster,
+                                     const LocalClusterSettings& settings) {
   std::string text = "nameserver " + cluster_network().bridge().to_string() + "\n";
   const auto domains = settings.conventions.search_domains.value_or(host_search_domains());
   if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
@@ -114,7 +114,7 @@ Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster,
   return files::write_public(path, text);
 }
 
-std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& settings) {
+std::vector<std::string> api_server_names(const LocalClusterSettings& settings) {
   std::vector<std::string> out = {kHostName, kHostAddress};
   if (settings.address == "127.0.0.1") return out;
   if (settings.address != "0.0.0.0") {
@@ -131,7 +131,7 @@ std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& s
   return out;
 }
 
-std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& settings) {
+std::vector<std::string> range_overlaps(const LocalClusterSettings& settings) {
   const auto options = server::parse_server_options(settings.server_flags);
   if (!options) return {};
   const auto destinations = known_destinations();

@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/node/dns/relay.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -34,14 +34,14 @@ std::vector<std::string> host_search_domains();
 // The file in the cluster's directory to which each node's /etc/resolv.conf links.
 inline constexpr const char* kNodeResolvConf = "resolv.conf";
 // Writes that file if the host's search domains have changed.
-Result<void> update_node_resolv_conf(const cmdutil::LocalCluster& cluster,
-                                     const cmdutil::LocalClusterSettings& settings);
+Result<void> update_node_resolv_conf(const LocalCluster& cluster,
+                                     const LocalClusterSettings& settings);
 
 // The names and addresses under which the host and other clusters reach the API server.
-std::vector<std::string> api_server_names(const cmdutil::LocalClusterSettings& settings);
+std::vector<std::string> api_server_names(const LocalClusterSettings& settings);
 
 // One line for each of the cluster's ranges that hides a route of the host, or a host in
 // /etc/hosts.
-std::vector<std::string> range_overlaps(const cmdutil::LocalClusterSettings& settings);
+std::vector<std::string> range_overlaps(const LocalClusterSettings& settings);
 
 }  // namespace skiff::localcluster

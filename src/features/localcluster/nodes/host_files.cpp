@@ -21,7 +21,6 @@ namespace skiff::localcluster {
 namespace {
 
 namespace fs = std::filesystem;
-using cmdutil::NodeMount;
 using Mounts = std::vector<NodeMount>;
 
 // clang-format off
@@ -71,19 +70,18 @@ bool is_mounted_by(const Mounts& mounts, const std::string& target) {
 }
 
 // The paths that name the home directory.
-std::set<std::string> home_paths(const cmdutil::LocalClusterSettings& settings) {
+std::set<std::string> home_paths(const LocalClusterSettings& settings) {
   const std::string real = existing_source(settings.home);
   if (real.empty() || real == "/") return {};
   return {cmdutil::normal_path(settings.home), real};
 }
 
 // The home directory and --mounts.
-Result<Mounts> named_mounts(const cmdutil::LocalClusterSettings& settings, std::int64_t number) {
+Result<Mounts> named_mounts(const LocalClusterSettings& settings, std::int64_t number) {
   Mounts out;
-  if (settings.share_home != cmdutil::HomeSharing::none) {
+  if (settings.share_home != HomeSharing::none) {
     for (const std::string& home : home_paths(settings)) {
-      out.push_back(
-          {existing_source(home), home, settings.share_home == cmdutil::HomeSharing::read_only});
+      out.push_back({existing_source(home), home, settings.share_home == HomeSharing::read_only});
     }
   }
   for (NodeMount mount : mounts_of_node(settings, number)) {
@@ -103,7 +101,7 @@ Result<NodeMount> mount_for_flag(const FlagPath& flag, const Mounts& named) {
   const std::string path = fs::weakly_canonical(flag.path, ec);
   for (const NodeMount& mount : named) {
     if (is_at_or_below(path, mount.source) && (use == PathUse::reads || !mount.read_only))
-      return NodeMount{mount.source, cmdutil::path_on_node(mount.source), mount.read_only};
+      return NodeMount{mount.source, path_on_node(mount.source), mount.read_only};
   }
   if (use == PathUse::replaces) {
     return bad_request(
@@ -112,7 +110,7 @@ Result<NodeMount> mount_for_flag(const FlagPath& flag, const Mounts& named) {
   }
   if (!cmdutil::path_exists(path))
     return bad_request(fmt::format("--{} {}: it does not exist", flag.name, flag.path));
-  return NodeMount{path, cmdutil::path_on_node(path), use == PathUse::reads};
+  return NodeMount{path, path_on_node(path), use == PathUse::reads};
 }
 
 // The paths in the file of `flag` that a node opens.
@@ -132,7 +130,7 @@ Result<std::vector<std::string>> paths_in_file(const FlagPath& flag) {
 
 // Adds what the server flags and the environment name to `mounts`.
 Result<void> add_flag_mounts(Mounts& mounts, const Mounts& named,
-                             const cmdutil::LocalClusterSettings& settings) {
+                             const LocalClusterSettings& settings) {
   SKIFF_TRY(const std::vector<FlagPath> flags, paths_in_server_flags(settings.server_flags));
   std::vector<std::string> inputs = {cmdutil::getenv_or_empty("SSL_CERT_FILE"),
                                      cmdutil::getenv_or_empty("SSL_CERT_DIR")};
@@ -148,27 +146,27 @@ Result<void> add_flag_mounts(Mounts& mounts, const Mounts& named,
   }
   for (const std::string& target : inputs) {
     if (!target.starts_with('/') || is_mounted_by(mounts, target)) continue;
-    const std::string_view root = cmdutil::kHostRoot;
-    const std::string source = existing_source(
-        is_at_or_below(target, cmdutil::kHostRoot) ? target.substr(root.size()) : target);
+    const std::string_view root = kHostRoot;
+    const std::string source =
+        existing_source(is_at_or_below(target, kHostRoot) ? target.substr(root.size()) : target);
     if (!source.empty()) mounts.push_back({source, target, true});
   }
   return {};
 }
 
-std::string remedy_for(const cmdutil::LocalCluster& cluster,
-                       const cmdutil::LocalClusterSettings& settings, const std::string& path) {
+std::string remedy_for(const LocalCluster& cluster, const LocalClusterSettings& settings,
+                       const std::string& path) {
   std::string mounts;  // the flag replaces the whole list
   for (const NodeMount& mount : settings.mounts) mounts += mount.to_string() + ",";
   if (home_paths(settings).contains(path) || std::ranges::count(kWithheldSystemPaths, path) != 0) {
     mounts += "{path}";
   } else {
-    mounts += path == cmdutil::kHostRoot ? "{rest}:{path}" : "SOURCE:" + path;
+    mounts += path == kHostRoot ? "{rest}:{path}" : "SOURCE:" + path;
   }
   return fmt::format("run skiff stop {0}, then skiff up {0} --mounts {1}", cluster.name(), mounts);
 }
 
-std::set<std::string> mount_targets(const cmdutil::LocalClusterSettings& settings) {
+std::set<std::string> mount_targets(const LocalClusterSettings& settings) {
   std::set<std::string> out;
   for (std::int64_t number = 1; number <= settings.nodes; ++number) {
     for (const NodeMount& mount : mounts_of_node(settings, number))
@@ -179,8 +177,8 @@ std::set<std::string> mount_targets(const cmdutil::LocalClusterSettings& setting
 
 }  // namespace
 
-Result<Mounts> plan_mounts(const cmdutil::LocalCluster& cluster,
-                           const cmdutil::LocalClusterSettings& settings, std::int64_t number) {
+Result<Mounts> plan_mounts(const LocalCluster& cluster, const LocalClusterSettings& settings,
+                           std::int64_t number) {
   Mounts out;
   const auto share = [&](const std::string& path, bool read_only) {
     const std::string source = existing_source(path);
@@ -196,12 +194,12 @@ Result<Mounts> plan_mounts(const cmdutil::LocalCluster& cluster,
   share(cluster.directory(), false);
   if (settings.image_cache) share(image_cache_of(cluster).root(), false);
   SKIFF_CHECK(add_flag_mounts(out, named, settings));
-  move_into_kubelet_directory(out, cluster.file(cmdutil::node_name(number)));
+  move_into_kubelet_directory(out, cluster.file(node_name(number)));
   return out;
 }
 
-Result<kubelet::SharedPaths> shared_paths_of(const cmdutil::LocalCluster& cluster,
-                                             const cmdutil::LocalClusterSettings& settings,
+Result<kubelet::SharedPaths> shared_paths_of(const LocalCluster& cluster,
+                                             const LocalClusterSettings& settings,
                                              std::int64_t number) {
   SKIFF_TRY(const Mounts mounts, plan_mounts(cluster, settings, number));
   kubelet::SharedPaths out;
@@ -220,7 +218,7 @@ Result<kubelet::SharedPaths> shared_paths_of(const cmdutil::LocalCluster& cluste
   return out;
 }
 
-Result<void> create_flag_outputs(const cmdutil::LocalClusterSettings& settings) {
+Result<void> create_flag_outputs(const LocalClusterSettings& settings) {
   SKIFF_TRY(const std::vector<FlagPath> flags, paths_in_server_flags(settings.server_flags));
   for (const FlagPath& flag : flags) {
     if (cmdutil::path_exists(flag.path)) continue;
@@ -231,22 +229,21 @@ Result<void> create_flag_outputs(const cmdutil::LocalClusterSettings& settings) 
   return {};
 }
 
-bool is_in_home(const cmdutil::LocalClusterSettings& settings, const std::string& path) {
+bool is_in_home(const LocalClusterSettings& settings, const std::string& path) {
   return std::ranges::any_of(home_paths(settings),
                              [&](const std::string& home) { return is_at_or_below(path, home); });
 }
 
-void withhold_home(cmdutil::LocalClusterSettings& settings) {
+void withhold_home(LocalClusterSettings& settings) {
   settings.withheld_paths.merge(home_paths(settings));
-  settings.withheld_paths.insert(cmdutil::kHostRoot);
+  settings.withheld_paths.insert(kHostRoot);
 }
 
-void withhold_unshared(const cmdutil::LocalClusterSettings& before,
-                       cmdutil::LocalClusterSettings& after) {
+void withhold_unshared(const LocalClusterSettings& before, LocalClusterSettings& after) {
   after.withheld_paths.insert(before.withheld_paths.begin(), before.withheld_paths.end());
-  if (before.share_home != cmdutil::HomeSharing::none) {
+  if (before.share_home != HomeSharing::none) {
     after.withheld_paths.merge(home_paths(before));
-    after.withheld_paths.insert(cmdutil::kHostRoot);
+    after.withheld_paths.insert(kHostRoot);
   }
   std::ranges::set_difference(mount_targets(before), mount_targets(after),
                               std::inserter(after.withheld_paths, after.withheld_paths.end()));

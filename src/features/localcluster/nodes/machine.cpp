@@ -20,6 +20,7 @@
 #include "nodes/host_files.hpp"
 #include "nodes/mount_points.hpp"
 #include "nodes/squash_mount.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/clock.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -30,7 +31,6 @@
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/keys.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/shutdown.hpp"
 
@@ -88,7 +88,7 @@ Result<void> cover_host_data_in_devices() {
   return {};
 }
 
-Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_root) {
+Result<void> bind_into_node(NodeMount mount, const std::string& host_root) {
   mount.source.insert(0, host_root);
   std::error_code ec;
   const fs::path target = mount.target;
@@ -106,8 +106,8 @@ Result<void> bind_into_node(cmdutil::NodeMount mount, const std::string& host_ro
 }
 
 // The contents of the node's /etc, by path.
-std::map<std::string, std::string> plan_etc(const cmdutil::LocalCluster& cluster,
-                                            const cmdutil::LocalClusterSettings& settings,
+std::map<std::string, std::string> plan_etc(const LocalCluster& cluster,
+                                            const LocalClusterSettings& settings,
                                             const std::string& node) {
   std::map<std::string, std::string> out;
   for (const char* path : kCopiedFiles) {
@@ -116,11 +116,10 @@ std::map<std::string, std::string> plan_etc(const cmdutil::LocalCluster& cluster
   // The host's own entries come through DNS (host_names.hpp).
   out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") + kHostAddress + " " +
                       kHostName + "\n" + kHostLoopbackAddress + " " + kHostLoopbackName + "\n" +
-                      machine_address(static_cast<int>(cmdutil::node_number(node))) + " " + node +
-                      "\n";
+                      machine_address(static_cast<int>(node_number(node))) + " " + node + "\n";
   for (int n = 1; n <= std::ssize(settings.node_settings); ++n)
     out["/etc/hosts"] += machine_address(n) + " " + settings.name_of_node(n) + "\n";
-  out["/etc/hostname"] = settings.name_of_node(cmdutil::node_number(node)) + "\n";
+  out["/etc/hostname"] = settings.name_of_node(node_number(node)) + "\n";
   out["/etc/machine-id"] = pki::sha256_hex(cluster.file(node)).substr(0, 32) + "\n";
   return out;
 }
@@ -146,21 +145,20 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
   return r < 0 ? errno_error(-r, "failed to mount /run") : Result<void>();
 }
 
-Result<void> detach_host_root(const cmdutil::LocalCluster& cluster, const std::string& host_root) {
+Result<void> detach_host_root(const LocalCluster& cluster, const std::string& host_root) {
   // The settings, the save and the executable decide what the next start shares and runs.
   const int r = sys::remount_read_only(sys::real_system(), cluster.directory().c_str());
   if (r < 0) return errno_error(-r, "failed to make " + cluster.directory() + " read-only");
   if (::umount2(host_root.c_str(), MNT_DETACH) != 0)
     return errno_error(errno, "failed to unmount the host's file system");
   ::rmdir(host_root.c_str());
-  ::rmdir(cmdutil::kHostRoot);  // if it is the empty mount point of an earlier version
+  ::rmdir(kHostRoot);  // if it is the empty mount point of an earlier version
   return {};
 }
 
 // The manifests of CSI drivers and device plugins name this path. A mount of the user at this very
 // path takes precedence.
-Result<void> link_kubelet_root(const fs::path& root,
-                               const std::vector<cmdutil::NodeMount>& mounts) {
+Result<void> link_kubelet_root(const fs::path& root, const std::vector<NodeMount>& mounts) {
   const std::string link = kKubeletLink;
   std::error_code ec;
   if (fs::is_symlink(link, ec)) fs::remove(link, ec);
@@ -171,10 +169,9 @@ Result<void> link_kubelet_root(const fs::path& root,
 }
 
 // Makes the directory of `node` the root of the caller's mount namespace, which must be its own.
-Result<void> enter_node_root(const cmdutil::LocalCluster& cluster,
-                             const cmdutil::LocalClusterSettings& settings,
+Result<void> enter_node_root(const LocalCluster& cluster, const LocalClusterSettings& settings,
                              const std::string& node) {
-  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, cmdutil::node_number(node)));
+  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, node_number(node)));
   // No link that a pod has left in the node's root can lead to this name.
   const std::string host_root = "/.host-" + SystemRandom().uuid();
   const auto etc = plan_etc(cluster, settings, node);
@@ -189,8 +186,8 @@ Result<void> enter_node_root(const cmdutil::LocalCluster& cluster,
   if (ec) return errno_error(ec.value(), "failed to create /etc/resolv.conf");
   SKIFF_CHECK(link_kubelet_root(cluster.file(node + "/kubelet"), mounts));
   // The first one is skiff's. The user may name the host's /dev as well.
-  const auto devices = std::ranges::find(mounts, kDevices, &cmdutil::NodeMount::target);
-  for (const cmdutil::NodeMount& mount : mounts) {
+  const auto devices = std::ranges::find(mounts, kDevices, &NodeMount::target);
+  for (const NodeMount& mount : mounts) {
     SKIFF_CHECK(bind_into_node(mount, host_root));
     if (&mount == std::to_address(devices)) SKIFF_CHECK(cover_host_data_in_devices());
     if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
@@ -246,10 +243,10 @@ Result<void> redirect_output_to(const std::string& path) {
 
 Result<void> set_up(const MachineStart& start) {
   ::prctl(PR_SET_NAME, "skiff-machine");
-  const cmdutil::LocalCluster cluster = cmdutil::LocalCluster::at(start.directory);
+  const LocalCluster cluster = LocalCluster::at(start.directory);
   SKIFF_CHECK(redirect_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(enter_node_root(cluster, settings, start.name));
   SKIFF_CHECK(block_host_loopback());
   if (int r = sys::real_system().set_hostname(settings.name_of_node(start.number)); r < 0) {

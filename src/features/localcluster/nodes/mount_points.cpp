@@ -37,23 +37,22 @@ Result<void> repeat_entry(const fs::path& from, const fs::path& to) {
 
 }  // namespace
 
-std::vector<cmdutil::NodeMount> mounts_of_node(const cmdutil::LocalClusterSettings& settings,
-                                               std::int64_t number) {
-  std::vector<cmdutil::NodeMount> out = settings.mounts;
+std::vector<NodeMount> mounts_of_node(const LocalClusterSettings& settings, std::int64_t number) {
+  std::vector<NodeMount> out = settings.mounts;
   std::ranges::copy(settings.of_node(number).mounts, std::back_inserter(out));
   return out;
 }
 
-void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
+void move_into_kubelet_directory(std::vector<NodeMount>& mounts,
                                  const std::string& node_directory) {
   const std::string link = kKubeletLink;
-  const auto is_below = [&](const cmdutil::NodeMount& mount) {
+  const auto is_below = [&](const NodeMount& mount) {
     return cmdutil::normal_path(mount.target).starts_with(link + "/");
   };
-  const auto is_at_link = [&](const cmdutil::NodeMount& mount) {
+  const auto is_at_link = [&](const NodeMount& mount) {
     return cmdutil::normal_path(mount.target) == link;
   };
-  std::vector<cmdutil::NodeMount> moved;
+  std::vector<NodeMount> moved;
   std::ranges::copy_if(mounts, std::back_inserter(moved), is_below);
   // Without the link, both paths need the mount. Version 0.1.0 made a directory in its place.
   std::error_code ec;
@@ -61,7 +60,7 @@ void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
       !fs::is_directory(fs::symlink_status(node_directory + "/root" + link, ec)) &&
       std::ranges::none_of(mounts, is_at_link);
   if (has_link) std::erase_if(mounts, is_below);
-  for (cmdutil::NodeMount& mount : moved) {
+  for (NodeMount& mount : moved) {
     mount.target =
         node_directory + "/kubelet" + cmdutil::normal_path(mount.target).substr(link.size());
     mounts.push_back(std::move(mount));
@@ -94,7 +93,7 @@ Result<void> mount_node_directories(const std::string& directory) {
   for (const std::string& name : names) {
     const std::string path = directory + "/" + name;
     struct statx status {};
-    if (cmdutil::node_number(name) < 1 || ::statx(AT_FDCWD, path.c_str(), 0, 0, &status) != 0 ||
+    if (node_number(name) < 1 || ::statx(AT_FDCWD, path.c_str(), 0, 0, &status) != 0 ||
         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
       continue;
     }

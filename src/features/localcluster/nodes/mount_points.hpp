@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -15,13 +15,11 @@ inline constexpr const char* kKubeletLink = "/var/lib/kubelet";
 inline constexpr const char* kDevices = "/dev";
 
 // Those of all nodes, and then its own.
-std::vector<cmdutil::NodeMount> mounts_of_node(const cmdutil::LocalClusterSettings& settings,
-                                               std::int64_t number);
+std::vector<NodeMount> mounts_of_node(const LocalClusterSettings& settings, std::int64_t number);
 
 // Moves the mounts below kKubeletLink to where the link leads, and behind the other mounts, one of
 // which provides `node_directory`. Call it on the host.
-void move_into_kubelet_directory(std::vector<cmdutil::NodeMount>& mounts,
-                                 const std::string& node_directory);
+void move_into_kubelet_directory(std::vector<NodeMount>& mounts, const std::string& node_directory);
 
 // If `target` is missing from a read-only directory, such as one of the host's system directories,
 // covers that directory with a writable one that has the same entries. Call it on the node.

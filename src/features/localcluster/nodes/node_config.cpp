@@ -128,8 +128,8 @@ Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::strin
   return out;
 }
 
-Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
-                                      const cmdutil::LocalClusterSettings& settings, int number,
+Result<std::string> write_node_config(const LocalCluster& cluster,
+                                      const LocalClusterSettings& settings, int number,
                                       const std::string& login_token, HostAccess access) {
   SKIFF_TRY(const auto flags, server::list_server_flags(settings.server_flags));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
@@ -138,7 +138,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
     if (is_agent && (!agent::is_agent_flag(flag.name) || flag.name.starts_with("token"))) continue;
-    std::string value = convert_paths(flag, cmdutil::path_on_node);
+    std::string value = convert_paths(flag, path_on_node);
     if (is_agent && flag.name == "disable") {
       std::vector<std::string> components = options.node.disable;  // with aliases resolved
       std::erase_if(components, [](const std::string& c) { return !agent::is_agent_component(c); });
@@ -164,7 +164,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
                  options.certificates.tls_san.end());
     config.set("tls-san", join(names, ","));
   }
-  const std::string directory = cluster.file(cmdutil::node_name(number));
+  const std::string directory = cluster.file(node_name(number));
   SKIFF_TRY(api::Value kubelet,
             kubelet_configuration(options.worker.kubelet_config, settings.of_node(number).kubelet));
   if (!settings.conventions.provider_prefix.empty() && !kubelet.has("providerID"))
@@ -196,10 +196,10 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
   return directory + "/config.json";
 }
 
-NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number) {
+NodeSize size_of_node(const LocalClusterSettings& settings, std::int64_t number) {
   NodeSize out;
   for (const std::int64_t node : {std::int64_t{0}, number}) {
-    for (const cmdutil::NodeResource& entry : settings.node_sizes) {
+    for (const NodeResource& entry : settings.node_sizes) {
       if (entry.node == node) out[entry.name] = entry.amount;
     }
   }
@@ -221,11 +221,11 @@ sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& lay
 
 using api::Value;
 
-Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil::NodeLabel> before,
-                                cmdutil::LocalClusterSettings after) {
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<NodeLabel> before,
+                                LocalClusterSettings after) {
   std::map<std::int64_t, Value> changes;  // by node; null removes a label
   for (const auto* labels : {&before, &after.labels}) {
-    for (const cmdutil::NodeLabel& label : *labels) {
+    for (const NodeLabel& label : *labels) {
       if (label.node > after.nodes) continue;
       changes[label.node].set(label.key, labels == &before ? Value() : Value(label.value));
     }
@@ -240,10 +240,10 @@ Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil:
   co_return Result<void>();
 }
 
-Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
+Task<void> restore_labels(Env env, LocalCluster cluster, client::HttpClient* client,
                           std::string node) {
   for (Backoff backoff(1s, 1min);; co_await env.clock->sleep_for(backoff.next())) {
-    Result<cmdutil::LocalClusterSettings> settings = cluster.settings();
+    Result<LocalClusterSettings> settings = cluster.settings();
     if (!settings) continue;
     std::erase_if(settings->labels,
                   [&](const auto& label) { return settings->name_of_node(label.node) != node; });

@@ -7,8 +7,8 @@
 
 #include "network/cluster_network.hpp"
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -30,8 +30,8 @@ Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::strin
 
 // Prepares the data directory of node `number`, and returns the path of its --config file. Agents
 // get the server flags that they also have. `login_token` is that of RegistryLogins.
-Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
-                                      const cmdutil::LocalClusterSettings& settings, int number,
+Result<std::string> write_node_config(const LocalCluster& cluster,
+                                      const LocalClusterSettings& settings, int number,
                                       const std::string& login_token, HostAccess access);
 
 // skiff up --node-size [NODE:]RESOURCE=QUANTITY,...
@@ -40,7 +40,7 @@ Result<std::string> write_node_config(const cmdutil::LocalCluster& cluster,
 using NodeSize = std::map<std::string, api::Quantity>;
 
 // An entry for this node takes precedence over one for all nodes.
-NodeSize size_of_node(const cmdutil::LocalClusterSettings& settings, std::int64_t number);
+NodeSize size_of_node(const LocalClusterSettings& settings, std::int64_t number);
 
 // The limits of a node's cgroup, as far as `layout` can enforce them.
 sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& layout);
@@ -49,11 +49,11 @@ sys::CgroupLimits node_limits(const NodeSize& size, const sys::CgroupLayout& lay
 // Node every label. `client` outlives the tasks.
 
 // Sets the node labels of `after`, and removes those that only `before` has.
-Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<cmdutil::NodeLabel> before,
-                                cmdutil::LocalClusterSettings after);
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<NodeLabel> before,
+                                LocalClusterSettings after);
 
 // Sets the cluster's labels on one Node. Retries until that succeeds or the Node is gone.
-Task<void> restore_labels(Env env, cmdutil::LocalCluster cluster, client::HttpClient* client,
+Task<void> restore_labels(Env env, LocalCluster cluster, client::HttpClient* client,
                           std::string node);
 
 }  // namespace skiff::localcluster

@@ -57,7 +57,7 @@ void add_wait_flag(cmdutil::Flags& flags, std::optional<Duration>* wait) {
             parse_wait);
 }
 
-NodeWaiter::NodeWaiter(Env env, cmdutil::LocalCluster cluster)
+NodeWaiter::NodeWaiter(Env env, LocalCluster cluster)
     : env_(env), cluster_(std::move(cluster)), start_(env.clock->now()) {
   // A new supervisor gets a new log.
   struct stat status {};
@@ -83,7 +83,7 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
 Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeStage stage,
                                     Duration limit) {
   constexpr Duration kPollInterval = 10ms, kCheckTimeout = 10s;
-  SKIFF_CO_TRY(const cmdutil::LocalClusterSettings settings, cluster_.settings());
+  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster_.settings());
   while (first <= last) {
     const std::string node = settings.name_of_node(first);
     const Result<void> reached =
@@ -93,7 +93,7 @@ Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeS
       continue;
     }
     const bool ended = cluster_.supervisor() == 0;
-    const StartLog logged(cluster_.file("log"), log_offset_, cmdutil::node_name(first));
+    const StartLog logged(cluster_.file("log"), log_offset_, node_name(first));
     if (ended || logged.node_exited) {
       co_return unavailable(
           fmt::format("{} failed to start: {}", ended ? "the cluster" : node, logged.cause()));

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -18,7 +18,7 @@ enum class NodeStage : std::uint8_t { registered, ready };
 // Create it before the nodes are started: it ignores what the log has until then.
 class NodeWaiter {
  public:
-  NodeWaiter(Env env, cmdutil::LocalCluster cluster);
+  NodeWaiter(Env env, LocalCluster cluster);
 
   // Waits for the nodes from `first` to `last`. Fails with unavailable as soon as the cluster or
   // the node has exited, and with timeout at `limit` after the construction. Errors name the cause.
@@ -30,7 +30,7 @@ class NodeWaiter {
   Task<Result<void>> check(std::string node, NodeStage stage);
 
   Env env_;
-  cmdutil::LocalCluster cluster_;
+  LocalCluster cluster_;
   TimePoint start_;
   std::int64_t log_offset_ = 0;
   std::shared_ptr<client::HttpClient> admin_;

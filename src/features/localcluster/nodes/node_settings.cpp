@@ -12,8 +12,8 @@
 
 namespace skiff::localcluster {
 
-Result<void> update_node_settings(cmdutil::LocalClusterSettings& settings,
-                                  const cmdutil::LocalClusterSettings& requested,
+Result<void> update_node_settings(LocalClusterSettings& settings,
+                                  const LocalClusterSettings& requested,
                                   std::int64_t existing_nodes) {
   const std::int64_t servers = existing_nodes > 0 ? settings.servers() : requested.servers();
   const bool has_new = !requested.node_settings.empty();
@@ -27,7 +27,7 @@ Result<void> update_node_settings(cmdutil::LocalClusterSettings& settings,
   if (settings.conventions.kubeconfig_host != settings.address)
     settings.conventions.kubeconfig_host.clear();
   if (!has_new) return {};
-  std::vector<cmdutil::NodeSettings> nodes = requested.node_settings;
+  std::vector<NodeSettings> nodes = requested.node_settings;
   // A node that is being removed needs its name until it is gone.
   for (auto n = std::ssize(nodes) + 1; n <= std::ssize(settings.node_settings); ++n)
     nodes.push_back({.name = settings.name_of_node(n)});
@@ -41,8 +41,7 @@ Result<void> update_node_settings(cmdutil::LocalClusterSettings& settings,
   return {};
 }
 
-bool node_settings_need_restart(const cmdutil::LocalClusterSettings& a,
-                                const cmdutil::LocalClusterSettings& b) {
+bool node_settings_need_restart(const LocalClusterSettings& a, const LocalClusterSettings& b) {
   for (std::int64_t n = 1; n <= std::max(a.nodes, b.nodes); ++n) {
     if (a.of_node(n).ports != b.of_node(n).ports) return true;
     if (n <= std::min(a.nodes, b.nodes) && a.of_node(n) != b.of_node(n)) return true;
@@ -50,10 +49,10 @@ bool node_settings_need_restart(const cmdutil::LocalClusterSettings& a,
   return a.conventions != b.conventions;
 }
 
-Result<void> check_port_mappings(const cmdutil::LocalClusterSettings& settings) {
+Result<void> check_port_mappings(const LocalClusterSettings& settings) {
   std::vector<HostSockets> open;
   for (std::int64_t n = 1; n <= settings.nodes; ++n) {
-    for (const cmdutil::PortMapping& mapping : settings.of_node(n).ports) {
+    for (const PortMapping& mapping : settings.of_node(n).ports) {
       Result<HostSockets> sockets = open_host_port(mapping.address, {mapping.host, mapping.udp});
       if (sockets) {
         open.push_back(std::move(*sockets));
@@ -70,9 +69,9 @@ Result<void> check_port_mappings(const cmdutil::LocalClusterSettings& settings) 
   return {};
 }
 
-Result<void> create_mount_sources(const cmdutil::LocalClusterSettings& settings) {
+Result<void> create_mount_sources(const LocalClusterSettings& settings) {
   for (std::int64_t n = 1; n <= settings.nodes; ++n) {
-    for (const cmdutil::NodeMount& mount : settings.of_node(n).mounts) {
+    for (const NodeMount& mount : settings.of_node(n).mounts) {
       std::error_code ec;
       if (!cmdutil::path_exists(mount.source))
         std::filesystem::create_directories(mount.source, ec);
@@ -82,9 +81,9 @@ Result<void> create_mount_sources(const cmdutil::LocalClusterSettings& settings)
   return {};
 }
 
-Result<void> add_node_settings(api::Value& config, const cmdutil::LocalCluster& cluster,
-                               const cmdutil::LocalClusterSettings& settings, int number) {
-  const cmdutil::NodeSettings& node = settings.of_node(number);
+Result<void> add_node_settings(api::Value& config, const LocalCluster& cluster,
+                               const LocalClusterSettings& settings, int number) {
+  const NodeSettings& node = settings.of_node(number);
   const auto add = [&](std::string_view name, const std::string& value) {
     // A flag of skiff up takes precedence, or adds to a list.
     if (!config.has(name)) {
@@ -97,18 +96,17 @@ Result<void> add_node_settings(api::Value& config, const cmdutil::LocalCluster& 
     const std::string_view name = trim(next_token(flag, '='), "-");
     add(name, std::string(flag));
   }
-  const std::string directory = cmdutil::node_name(number);
-  if (!node.name.empty())
-    add("node-label", fmt::format("{}={}", cmdutil::kNodeDirectoryLabel, directory));
+  const std::string directory = node_name(number);
+  if (!node.name.empty()) add("node-label", fmt::format("{}={}", kNodeDirectoryLabel, directory));
   if (node.registries.empty()) return {};
   const std::string path = cluster.file(directory + "/registries-config.json");
   add("registries", path);
   return files::write_private(path, api::to_json(node.registries));
 }
 
-Result<std::vector<std::string>> server_arguments(const cmdutil::LocalCluster& cluster,
-                                                  const cmdutil::LocalClusterSettings& settings,
-                                                  int number, Random& random) {
+Result<std::vector<std::string>> server_arguments(const LocalCluster& cluster,
+                                                  const LocalClusterSettings& settings, int number,
+                                                  Random& random) {
   std::vector<std::string> out = {"--https-port", fmt::to_string(settings.port)};
   if (settings.servers() == 1) return out;
   constexpr std::size_t kTokenLength = 32;

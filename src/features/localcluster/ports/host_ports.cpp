@@ -67,7 +67,7 @@ Error listen_error(int number, const std::string& address, ClusterPort port) {
   return errno_error(number, what);
 }
 
-std::map<std::string, ClusterPort> read_port_records(const cmdutil::LocalCluster& cluster) {
+std::map<std::string, ClusterPort> read_port_records(const LocalCluster& cluster) {
   std::map<std::string, ClusterPort> out;
   const std::string text = files::read_or_empty(cluster.file(kPortRecordsFile));
   for (const std::string_view line : split_nonempty(text, "\n")) {
@@ -106,7 +106,7 @@ int next_host_port(int port) {
   return port == kWebhookPort ? port + 1 : port;
 }
 
-std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluster,
+std::vector<std::uint16_t> unavailable_ports(const LocalCluster& cluster,
                                              const std::string& address) {
   std::vector<std::uint16_t> out;
   for (const auto& [key, port] : read_port_records(cluster)) {
@@ -115,7 +115,7 @@ std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluste
   return out;
 }
 
-HostPorts::HostPorts(cmdutil::LocalCluster cluster, std::vector<std::string> directories)
+HostPorts::HostPorts(LocalCluster cluster, std::vector<std::string> directories)
     : cluster_(std::move(cluster)),
       directories_(std::move(directories)),
       records_(read_port_records(cluster_)) {}
@@ -125,12 +125,12 @@ std::set<ClusterPort> HostPorts::read_reserved() const {
   std::error_code ec;
   for (const std::string& directory : directories_) {
     for (const auto& entry : std::filesystem::directory_iterator(directory, ec)) {
-      const cmdutil::LocalCluster cluster = cmdutil::LocalCluster::at(entry.path());
+      const LocalCluster cluster = LocalCluster::at(entry.path());
       const auto settings = cluster.settings();
       if (!settings) continue;
       for (const auto& [key, port] : read_port_records(cluster)) out.insert(port);
       for (const auto& port : settings->publish) out.insert({port.host, port.udp});
-      for (const cmdutil::NodeSettings& node : settings->node_settings) {
+      for (const NodeSettings& node : settings->node_settings) {
         for (const auto& port : node.ports) out.insert({port.host, port.udp});
       }
       if (std::filesystem::equivalent(entry.path(), cluster_.directory(), ec)) continue;

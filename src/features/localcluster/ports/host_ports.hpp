@@ -10,8 +10,8 @@
 #include <set>
 
 #include "ports/port_plan.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -32,13 +32,13 @@ Result<HostSockets> open_host_port(const std::string& address, ClusterPort port)
 int next_host_port(int port);
 
 // The recorded ports of a stopped cluster that another program has taken.
-std::vector<std::uint16_t> unavailable_ports(const cmdutil::LocalCluster& cluster,
+std::vector<std::uint16_t> unavailable_ports(const LocalCluster& cluster,
                                              const std::string& address);
 
 class HostPorts {
  public:
   // `directories` contain the other clusters.
-  HostPorts(cmdutil::LocalCluster cluster, std::vector<std::string> directories);
+  HostPorts(LocalCluster cluster, std::vector<std::string> directories);
 
   // Opens the port that `purpose`, one word, has had. If there is none or it is in use, this is
   // open_free() for `wanted`.
@@ -54,7 +54,7 @@ class HostPorts {
  private:
   std::set<ClusterPort> read_reserved() const;
 
-  cmdutil::LocalCluster cluster_;
+  LocalCluster cluster_;
   std::vector<std::string> directories_;
   std::map<std::string, ClusterPort> records_;  // by protocol and purpose
   bool changed_ = false;

@@ -63,7 +63,7 @@ ClusterPort cluster_port_of(api::corev1::ServicePort port) {
 
 // A machine with a ready endpoint, or else with one that still serves (KEP-1669). A change would
 // break connections, so `current` is preferred.
-int machine_with_endpoint(const cmdutil::LocalClusterSettings& settings,
+int machine_with_endpoint(const LocalClusterSettings& settings,
                           const std::vector<client::ObjectPtr>& slices, int current) {
   std::set<std::tuple<bool, bool, int>> ranked;
   for (const client::ObjectPtr& slice : slices) {
@@ -85,8 +85,8 @@ api::NamespacedName service_of_slice(const api::Object& slice) {
 }  // namespace
 
 LoadBalancers::LoadBalancers(Env env, client::Client& client, InitClient& init_client,
-                             PortForwarder& forwarder,
-                             const cmdutil::LocalClusterSettings& settings, HostAccess access)
+                             PortForwarder& forwarder, const LocalClusterSettings& settings,
+                             HostAccess access)
     : env_(env),
       client_(client),
       init_client_(init_client),

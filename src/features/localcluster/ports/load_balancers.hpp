@@ -19,7 +19,7 @@ class LoadBalancers {
  public:
   // The references outlive this.
   LoadBalancers(Env env, client::Client& client, InitClient& init_client, PortForwarder& forwarder,
-                const cmdutil::LocalClusterSettings& settings, HostAccess access);
+                const LocalClusterSettings& settings, HostAccess access);
   // `group` must end before *this.
   void start(TaskGroup& group);
 
@@ -53,7 +53,7 @@ class LoadBalancers {
   client::Client& client_;
   InitClient& init_client_;
   PortForwarder& forwarder_;
-  const cmdutil::LocalClusterSettings& settings_;
+  const LocalClusterSettings& settings_;
   HostAccess access_;
   client::Informer services_;
   client::Informer slices_;  // started for the first Service with externalTrafficPolicy Local

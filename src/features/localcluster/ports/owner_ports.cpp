@@ -39,7 +39,7 @@ Result<void> check_is_owner(const http::ConnectionInfo& connection, uid_t owner)
     return Error{Code::forbidden, "pods cannot use this port"};
   const std::optional<uid_t> uid = cmdutil::peer_uid(connection);
   if (uid && (*uid == 0 || *uid == owner || *uid == ::geteuid())) return {};
-  if (!cmdutil::in_container_image())
+  if (!in_container_image())
     return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
   if (is_engine_host(peer)) return {};
   return Error{Code::forbidden, "only the container's host can use this port, and not " + peer};
@@ -47,14 +47,14 @@ Result<void> check_is_owner(const http::ConnectionInfo& connection, uid_t owner)
 
 }  // namespace
 
-std::string owner_ports_address(const cmdutil::LocalClusterSettings& settings) {
-  return cmdutil::in_container_image() && settings.address == "0.0.0.0" ? "0.0.0.0" : "127.0.0.1";
+std::string owner_ports_address(const LocalClusterSettings& settings) {
+  return in_container_image() && settings.address == "0.0.0.0" ? "0.0.0.0" : "127.0.0.1";
 }
 
 Task<Result<void>> OwnerCheck::check(http::ConnectionInfo connection) {
   const Result<void> local = co_await env_.blocking->run(
       [connection, owner = owner_] { return check_is_owner(connection, owner); });
-  if (local || !cmdutil::in_container_image()) co_return local;
+  if (local || !in_container_image()) co_return local;
   const bool is_host = co_await is_desktop_host(&lookups_, connection.peer_address);
   co_return is_host ? Result<void>() : local;
 }

@@ -3,9 +3,9 @@
 // but neither other containers nor pods.
 #pragma once
 
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/http/message.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -13,7 +13,7 @@ namespace skiff::localcluster {
 inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
 
 // The IPv4 address that they listen on.
-std::string owner_ports_address(const cmdutil::LocalClusterSettings& settings);
+std::string owner_ports_address(const LocalClusterSettings& settings);
 
 // Use only on the strand of `env`.
 class OwnerCheck {

@@ -87,11 +87,11 @@ Result<void> PortForwarder::open_api_port(std::uint16_t port) {
   return {};
 }
 
-Result<void> PortForwarder::start(const cmdutil::LocalClusterSettings& settings,
+Result<void> PortForwarder::start(const LocalClusterSettings& settings,
                                   std::string service_proxy_address) {
   service_proxy_address_ = std::move(service_proxy_address);
   PortPlan& fixed = owners_[""].plan;
-  for (const cmdutil::PublishedPort& published : settings.publish) {
+  for (const PublishedPort& published : settings.publish) {
     const ClusterPort port{published.cluster, published.udp};
     const PortTarget target{PortTarget::Kind::node, fmt::format("node-1:{}", port.number),
                             machine_address(1), port.number};
@@ -191,7 +191,7 @@ void PortForwarder::relay_proxy_ports() {
 Result<void> PortForwarder::open_mappings(int node) {
   // A mapping to any port must not take the one that another cluster's file is likely to name.
   constexpr std::uint16_t kFirstDynamicPort = 49152;
-  for (const cmdutil::PortMapping& mapping : settings_.of_node(node).ports) {
+  for (const PortMapping& mapping : settings_.of_node(node).ports) {
     const ClusterPort port{mapping.port, mapping.udp};
     const PortTarget target{PortTarget::Kind::mapping,
                             fmt::format("{}:{}", settings_.name_of_node(node), port.number),
@@ -221,7 +221,7 @@ std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) 
   return at;
 }
 
-void PortForwarder::watch(client::Client& client, const cmdutil::LocalClusterSettings& settings) {
+void PortForwarder::watch(client::Client& client, const LocalClusterSettings& settings) {
   if (informers_.empty()) {
     tasks_.spawn("node annotation", annotate_node(&client));
     events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");

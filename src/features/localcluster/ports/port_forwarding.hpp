@@ -15,7 +15,7 @@
 #include "ports/port_plan.hpp"
 #include "skiff/api/client/informer.hpp"
 #include "skiff/api/client/reconcile.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -43,11 +43,10 @@ class PortForwarder {
   Result<void> open_api_port(std::uint16_t port);
   // Opens the other ports that are known from the settings. Fails if a published port is
   // unavailable. `service_proxy_address` is only listed with them.
-  Result<void> start(const cmdutil::LocalClusterSettings& settings,
-                     std::string service_proxy_address);
+  Result<void> start(const LocalClusterSettings& settings, std::string service_proxy_address);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.
-  void watch(client::Client& client, const cmdutil::LocalClusterSettings& settings);
+  void watch(client::Client& client, const LocalClusterSettings& settings);
   // Forwards a port of one of the cluster's own loopback addresses, which is neither recorded nor
   // listed.
   Result<std::unique_ptr<Relay>> open_relay(const std::string& address, ClusterPort on_host,
@@ -94,7 +93,7 @@ class PortForwarder {
   std::string address_;
   std::string file_;
   std::string service_proxy_address_;
-  cmdutil::LocalClusterSettings settings_;  // those of start()
+  LocalClusterSettings settings_;  // those of start()
   bool stopping_ = false;
   bool ingress_enabled_ = false;
   std::int64_t watched_nodes_ = 0;

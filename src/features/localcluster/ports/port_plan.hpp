@@ -18,7 +18,7 @@ struct ClusterPort {
 
 struct PortTarget {
   // If several claim a port, the first of these wins, as on a node. The host port of a
-  // cmdutil::PortMapping keeps its target in any case. A load balancer gets only what no pod has
+  // PortMapping keeps its target in any case. A load balancer gets only what no pod has
   // and the Ingress proxy has not opened.
   enum class Kind : std::uint8_t {
     api,

@@ -6,7 +6,7 @@
 namespace skiff::localcluster {
 namespace {
 
-using Settings = cmdutil::LocalClusterSettings;
+using Settings = LocalClusterSettings;
 
 // clang-format off
 constexpr std::string_view kFlagsOfOneCluster[] = {
@@ -65,7 +65,7 @@ CopiedSettings settings_for_clone(const Settings& original) {
   const auto is_log = [](const std::string& flag) {
     return flag.starts_with("--audit-log-path=/");
   };
-  for (cmdutil::NodeSettings& node : s.node_settings) {
+  for (NodeSettings& node : s.node_settings) {
     mappings += std::exchange(node.ports, {}).size();
     logs += std::erase_if(node.flags, is_log);
   }
@@ -85,7 +85,7 @@ CopiedSettings portable_settings(const Settings& original) {
   copy.settings.logins = false;
   copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
-  const auto has_own_settings = [](const cmdutil::NodeSettings& node) {
+  const auto has_own_settings = [](const NodeSettings& node) {
     return !node.flags.empty() || !node.mounts.empty() || !node.kubelet.empty() ||
            !node.registries.empty();
   };
@@ -99,18 +99,18 @@ CopiedSettings portable_settings(const Settings& original) {
 
 std::vector<std::string> protect_host_folders(Settings& settings) {
   std::set<std::string> folders;
-  if (settings.share_home == cmdutil::HomeSharing::read_write && !settings.shares_home_unasked()) {
-    settings.share_home = cmdutil::HomeSharing::read_only;
+  if (settings.share_home == HomeSharing::read_write && !settings.shares_home_unasked()) {
+    settings.share_home = HomeSharing::read_only;
     folders.insert(settings.home);
   }
-  const auto protect = [&](std::vector<cmdutil::NodeMount>& mounts) {
-    for (cmdutil::NodeMount& mount : mounts) {
+  const auto protect = [&](std::vector<NodeMount>& mounts) {
+    for (NodeMount& mount : mounts) {
       if (!std::exchange(mount.read_only, true)) folders.insert(mount.source);
       mount.squash = false;
     }
   };
   protect(settings.mounts);
-  for (cmdutil::NodeSettings& node : settings.node_settings) {
+  for (NodeSettings& node : settings.node_settings) {
     protect(node.mounts);
     // It names one of those mounts.
     std::erase_if(node.flags, [](const std::string& flag) {

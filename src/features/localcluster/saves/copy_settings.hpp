@@ -4,27 +4,27 @@
 #include <string>
 #include <vector>
 
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
 struct CopiedSettings {
-  cmdutil::LocalClusterSettings settings;
+  LocalClusterSettings settings;
   std::vector<std::string> omitted;  // flags of the original, without their values
 };
 
 // For a copy beside the original: without the original's host ports, output files and tokens.
-CopiedSettings settings_for_clone(const cmdutil::LocalClusterSettings& original);
+CopiedSettings settings_for_clone(const LocalClusterSettings& original);
 
 // For a file: without the files, ports and registry logins of the host. `original` is untrusted.
-CopiedSettings portable_settings(const cmdutil::LocalClusterSettings& original);
+CopiedSettings portable_settings(const LocalClusterSettings& original);
 
 // Makes the shared folders of the host read-only, and returns those that were not.
-std::vector<std::string> protect_host_folders(cmdutil::LocalClusterSettings& settings);
+std::vector<std::string> protect_host_folders(LocalClusterSettings& settings);
 
 // Nodes and server flags are those of the save. How the cluster connects to the host stays, and so
 // does --node-pod-security. A clone of the save starts from these too.
-cmdutil::LocalClusterSettings settings_after_reset(cmdutil::LocalClusterSettings current,
-                                                   const cmdutil::LocalClusterSettings& saved);
+LocalClusterSettings settings_after_reset(LocalClusterSettings current,
+                                                   const LocalClusterSettings& saved);
 
 }  // namespace skiff::localcluster

@@ -6,8 +6,8 @@
 #include <span>
 
 #include "cluster/staging.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -62,7 +62,7 @@ bool is_covered(Patterns patterns, std::string_view path) {
 
 // The path relative to a node's data directory; "" if it is not in one.
 std::string_view path_in_node(std::string_view path) {
-  return cmdutil::node_number(next_token(path, '/')) > 0 ? path : std::string_view();
+  return node_number(next_token(path, '/')) > 0 ? path : std::string_view();
 }
 
 bool is_unsaved(std::string_view path) {
@@ -90,7 +90,7 @@ bool allows_special_file(const sys::TreeEntry& entry, const std::string& directo
 
 bool describes_save(std::string_view path) {
   return path == kSaveRecordFile || path == kSaveSnapshotFile ||
-         path == cmdutil::LocalCluster::kSettingsFile;
+         path == LocalCluster::kSettingsFile;
 }
 
 bool outlives_reset(std::string_view name) { return is_covered(kKeptByReset, name); }

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "cluster/image_cache.hpp"
+#include "cluster/manager.hpp"
 #include "commands/commands.hpp"
 #include "commands/up_arguments.hpp"
 #include "nodes/host_files.hpp"
@@ -90,8 +91,7 @@ Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNam
 // Waits for the pods of a cluster that was started from a save.
 // Returns once each of `pods` is ready and in the EndpointSlices of its Services, or has ended or
 // was deleted. Prints the result. Fails with timeout, naming the others.
-Task<Result<void>> wait_for_pods(Env env, cmdutil::LocalCluster cluster, PodNames pods,
-                                 Duration timeout) {
+Task<Result<void>> wait_for_pods(Env env, LocalCluster cluster, PodNames pods, Duration timeout) {
   constexpr Duration kPollInterval = 50ms;
   const TimePoint start = env.clock->now();
   SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, cluster.file("node-1")));
@@ -140,7 +140,7 @@ Result<std::vector<std::string>> parse_name_or_only_cluster(cmdutil::CommandLine
                                                             const std::string& usage) {
   SKIFF_TRY(auto names,
             line.parse(usage + "NAME can be omitted if there is only one cluster.\n", {0, 1}));
-  const std::vector<cmdutil::LocalCluster> all = cmdutil::LocalCluster::all();
+  const std::vector<LocalCluster> all = LocalCluster::all();
   if (names.empty() && all.size() != 1) return line.usage_error();
   if (names.empty()) names.push_back(all.front().name());
   return names;
@@ -150,10 +150,10 @@ void add_current_flag(cmdutil::Flags& flags, SaveArguments& a) {
   flags.add("current", &a.current, "", "copy the cluster as it is now, even if it has a save");
 }
 
-Result<cmdutil::LocalCluster> existing_cluster(const std::string& name) {
+Result<LocalCluster> existing_cluster(const std::string& name) {
   cmdutil::ClusterSelector selector;
   SKIFF_CHECK(selector.set_name(name));
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, selector.select_local());
+  SKIFF_TRY(const LocalCluster cluster, select_local(selector));
   SKIFF_CHECK(cluster.become_owner());
   return cluster;
 }
@@ -170,7 +170,7 @@ void report_protected(const std::vector<std::string>& folders) {
 }
 
 // Puts the state that a copy of `cluster` starts from into kStagedSave.
-Result<SavedCluster> stage_copy_of(const cmdutil::LocalCluster& cluster, const Staging& staging,
+Result<SavedCluster> stage_copy_of(const LocalCluster& cluster, const Staging& staging,
                                    const SaveArguments& a) {
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
@@ -181,7 +181,7 @@ Result<SavedCluster> stage_copy_of(const cmdutil::LocalCluster& cluster, const S
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   print_out("Copying \"{}\" as it was saved at {}.\n", cluster.name(), format_time(saved.time));
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings current, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings current, cluster.settings());
   saved.settings = settings_after_reset(current, saved.settings);
   return saved;
 }
@@ -217,17 +217,16 @@ struct InstalledCluster {
 };
 
 // Requires the lock of the directory that is replaced.
-Result<InstalledCluster> install_cluster(const Staging& staging,
-                                         const cmdutil::LocalCluster& cluster, PodNames pods) {
-  SKIFF_TRY(ClusterLock lock,
-            ClusterLock::acquire(cmdutil::LocalCluster::at(staging.file(kStagedCluster))));
+Result<InstalledCluster> install_cluster(const Staging& staging, const LocalCluster& cluster,
+                                         PodNames pods) {
+  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(LocalCluster::at(staging.file(kStagedCluster))));
   SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
   lock.moved_to(cluster.directory());
   return InstalledCluster{std::move(lock), std::move(pods)};
 }
 
 // Returns the exit code.
-Result<int> start_installed(const cmdutil::LocalCluster& cluster, InstalledCluster installed,
+Result<int> start_installed(const LocalCluster& cluster, InstalledCluster installed,
                             UpArguments requested, const SaveArguments& a) {
   requested.name = cluster.name();
   requested.create = false;
@@ -242,7 +241,7 @@ Result<int> start_installed(const cmdutil::LocalCluster& cluster, InstalledClust
 Result<int> save_cluster(const SaveArguments& a) {
   const RealClock clock;
   const TimePoint start = clock.now();
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   const bool replaces = has_save(cluster);
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
@@ -259,7 +258,7 @@ Result<int> save_cluster(const SaveArguments& a) {
   return 0;
 }
 
-Result<void> check_nothing_is_mounted(const cmdutil::LocalCluster& cluster) {
+Result<void> check_nothing_is_mounted(const LocalCluster& cluster) {
   SKIFF_TRY(const std::string table, files::read("/proc/self/mountinfo", 64U << 20U));
   const std::string prefix = real_directory(cluster) + "/";
   for (const sys::MountEntry& mount : sys::parse_mountinfo(table)) {
@@ -270,17 +269,15 @@ Result<void> check_nothing_is_mounted(const cmdutil::LocalCluster& cluster) {
 }
 
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
-Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
-                                           const Staging& staging) {
+Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const Staging& staging) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings current, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings current, cluster.settings());
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved.restore_files(staged));
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
-  SKIFF_CHECK(
-      cmdutil::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
+  SKIFF_CHECK(LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<InstalledCluster> {
     SKIFF_TRY(const auto last_revision, carry_over(cluster, staged));
@@ -300,7 +297,7 @@ Result<InstalledCluster> replace_with_save(const cmdutil::LocalCluster& cluster,
 }
 
 Result<int> reset_cluster(const SaveArguments& a) {
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
   const auto& name = cluster.name();
   if (!has_save(cluster)) {
     return Error{Code::not_found,
@@ -312,21 +309,21 @@ Result<int> reset_cluster(const SaveArguments& a) {
   }
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
   SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   UpArguments requested;
   if (!settings.contexts.empty()) requested.kubeconfig = settings.contexts.back().kubeconfig;
   return start_installed(cluster, std::move(installed), requested, a);
 }
 
-Result<void> check_is_new(const cmdutil::LocalCluster& cluster) {
+Result<void> check_is_new(const LocalCluster& cluster) {
   if (!cluster.exists()) return check_directory_is_unused(cluster);
   return Error{Code::already_exists, "the cluster \"" + cluster.name() +
                                          "\" already exists; choose another name, or delete it"};
 }
 
 // Makes `saved` the state of the new cluster `target`.
-Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& target,
-                            bool from_file, const SaveArguments& a) {
+Result<void> adapt_to_clone(SavedCluster& saved, const LocalCluster& target, bool from_file,
+                            const SaveArguments& a) {
   const CopiedSettings copy =
       from_file ? portable_settings(saved.settings) : settings_for_clone(saved.settings);
   saved.settings = copy.settings;
@@ -367,8 +364,8 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cmdutil::LocalCluster& ta
   return saved.write();
 }
 
-Result<InstalledCluster> create_clone(const std::optional<cmdutil::LocalCluster>& source,
-                                      const cmdutil::LocalCluster& target, const SaveArguments& a) {
+Result<InstalledCluster> create_clone(const std::optional<LocalCluster>& source,
+                                      const LocalCluster& target, const SaveArguments& a) {
   SKIFF_CHECK(check_is_new(target));
   SKIFF_TRY(const Staging staging, Staging::create(target));
   Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
@@ -383,20 +380,20 @@ Result<InstalledCluster> create_clone(const std::optional<cmdutil::LocalCluster>
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved->restore_files(staged));
   SKIFF_TRY(PodNames pods, saved->restore_database(staged, target, 0));
-  SKIFF_CHECK(cmdutil::LocalCluster::at(staged).save(saved->settings));
+  SKIFF_CHECK(LocalCluster::at(staged).save(saved->settings));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
   SKIFF_CHECK(check_is_new(target));
   return install_cluster(staging, target, std::move(pods));
 }
 
 Result<int> clone_cluster(const SaveArguments& a) {
-  std::optional<cmdutil::LocalCluster> source;
+  std::optional<LocalCluster> source;
   if (a.names[0].find_first_of("./") == std::string::npos) {
     SKIFF_TRY(source, existing_cluster(a.names[0]));
   } else if (a.current) {
     return bad_request("--current needs a cluster, not a file");
   }
-  SKIFF_TRY(const cmdutil::LocalCluster target, cmdutil::LocalCluster::named(a.names[1]));
+  SKIFF_TRY(const LocalCluster target, LocalCluster::named(a.names[1]));
   SKIFF_TRY(InstalledCluster installed, create_clone(source, target, a));
   UpArguments requested;
   requested.is_new_copy = true;
@@ -405,7 +402,7 @@ Result<int> clone_cluster(const SaveArguments& a) {
 }
 
 Result<int> export_cluster(const SaveArguments& a) {
-  SKIFF_TRY(const cmdutil::LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
   const std::string& path = a.names[1];
   if (struct stat status{}; ::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
     return bad_request(path + " is not a regular file");

@@ -19,6 +19,7 @@
 #include "ports/host_ports.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
@@ -29,7 +30,6 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -56,7 +56,7 @@ bool is_suspended(pid_t pid) {
 // A process cannot stop while it waits for this server, which changes only the host's files.
 // Any process can take its name, but those of pods are not children of a node's init process.
 bool serves_squash_mount(pid_t pid, pid_t namespace_init) {
-  if (cmdutil::parent_process(cmdutil::parent_process(pid)) != namespace_init) return false;
+  if (parent_process(parent_process(pid)) != namespace_init) return false;
   const Result<std::string> name = files::read(fmt::format("/proc/{}/comm", pid));
   return name && *name == kSquashProcessName + std::string("\n");
 }
@@ -88,7 +88,7 @@ class Freezer {
     const TimePoint deadline = clock.now() + wait;
     // Ends with a pass that finds the processes of the previous one, and all of them suspended.
     for (std::vector<pid_t> previous;; ::usleep(1'000)) {
-      const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
+      const std::vector<pid_t> tree = cluster_processes(supervisor_);
       pid_t running = 0;
       // The supervisor and the namespace init go on, so that clients wait and do not fail.
       for (std::size_t i = 2; i < tree.size(); ++i) {
@@ -105,7 +105,7 @@ class Freezer {
 
   // Children first, so that their parents find them running.
   void thaw() {
-    const std::vector<pid_t> tree = cmdutil::cluster_processes(supervisor_);
+    const std::vector<pid_t> tree = cluster_processes(supervisor_);
     for (auto pid = tree.rbegin(); pid != tree.rend(); ++pid) {
       if (stopped_.contains(*pid)) ::kill(*pid, SIGCONT);
     }
@@ -131,8 +131,7 @@ void hold_frozen(pid_t supervisor, int channel) {
 // Runs `work` while all nodes and pods are suspended. They continue afterwards, even if this
 // process is killed; those that were paused before stay paused. Requires the ClusterLock and a
 // single-threaded caller. Blocks.
-Result<void> while_frozen(const cmdutil::LocalCluster& cluster,
-                          const std::function<Result<void>()>& work) {
+Result<void> while_frozen(const LocalCluster& cluster, const std::function<Result<void>()>& work) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return work();
   int ends[2];
@@ -191,8 +190,7 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
   return out;
 }
 
-Result<void> check_can_be_saved(const cmdutil::LocalCluster& cluster,
-                                const cmdutil::LocalClusterSettings& settings) {
+Result<void> check_can_be_saved(const LocalCluster& cluster, const LocalClusterSettings& settings) {
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   if (options.membership.encryption.has_own_keys()) {
     return bad_request(
@@ -233,8 +231,8 @@ struct SaveRecord {
 
 }  // namespace
 
-Result<SavedCluster> SavedCluster::capture(const cmdutil::LocalCluster& cluster,
-                                           const Staging& staging, const std::string& directory) {
+Result<SavedCluster> SavedCluster::capture(const LocalCluster& cluster, const Staging& staging,
+                                           const std::string& directory) {
   SavedCluster out;
   out.directory = directory;
   out.origin = real_directory(cluster);
@@ -269,7 +267,7 @@ Result<SavedCluster> SavedCluster::read(const std::string& directory) {
   out.directory = directory;
   out.origin = record.origin;
   SKIFF_TRY(out.time, parse_time(record.time));
-  SKIFF_TRY(out.settings, cmdutil::LocalCluster::at(directory).settings());
+  SKIFF_TRY(out.settings, LocalCluster::at(directory).settings());
   if (out.origin.size() < 2 || !out.origin.starts_with('/') || out.settings.nodes < 1 ||
       out.settings.nodes > kMaxMachines) {
     return invalid("the saved cluster has an invalid directory or number of nodes");
@@ -281,7 +279,7 @@ Result<SavedCluster> SavedCluster::read(const std::string& directory) {
 Result<void> SavedCluster::write() const {
   const SaveRecord record{kSaveFormat, format_time(time), origin, host_architecture()};
   SKIFF_CHECK(backup::write_snapshot(state, directory + "/" + kSaveSnapshotFile, {}, time));
-  SKIFF_CHECK(cmdutil::LocalCluster::at(directory).save(settings));
+  SKIFF_CHECK(LocalCluster::at(directory).save(settings));
   return files::write_private(directory + "/" + kSaveRecordFile, api::record_json(record) + "\n");
 }
 
@@ -302,7 +300,7 @@ Result<void> SavedCluster::restore_files(const std::string& staged) const {
 }
 
 Result<PodNames> SavedCluster::restore_database(const std::string& staged,
-                                                const cmdutil::LocalCluster& cluster,
+                                                const LocalCluster& cluster,
                                                 store::Revision min_revision) const {
   backup::ClusterState restarted = state;
   relocate_objects(restarted, origin, real_directory(cluster));
@@ -316,7 +314,7 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
-Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
+Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,
                                                   const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
   const bool keeps_keys = has_usable_keys(server_dir);

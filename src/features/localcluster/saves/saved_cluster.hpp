@@ -22,12 +22,12 @@ struct SavedCluster {
   std::string directory;
   std::string origin;  // the cluster directory that the objects refer to
   WallTime time{};
-  cmdutil::LocalClusterSettings settings;
+  LocalClusterSettings settings;
   backup::ClusterState state;
 
   // Copies a running, paused or stopped cluster to the new `directory` in `staging`. Call write()
   // to complete it. Requires the ClusterLock.
-  static Result<SavedCluster> capture(const cmdutil::LocalCluster& cluster, const Staging& staging,
+  static Result<SavedCluster> capture(const LocalCluster& cluster, const Staging& staging,
                                       const std::string& directory);
   // Verifies what it reads, which may come from another machine.
   static Result<SavedCluster> read(const std::string& directory);
@@ -41,13 +41,13 @@ struct SavedCluster {
   Result<void> restore_files(const std::string& staged) const;
   // Uses the keys in `staged`, if it has any. Revisions continue above `min_revision`. Returns the
   // pods that were ready.
-  Result<PodNames> restore_database(const std::string& staged, const cmdutil::LocalCluster& cluster,
+  Result<PodNames> restore_database(const std::string& staged, const LocalCluster& cluster,
                                     store::Revision min_revision) const;
 };
 
 // Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
 // Returns the last revision of its database, unless that or the keys are damaged.
-Result<std::optional<store::Revision>> carry_over(const cmdutil::LocalCluster& cluster,
+Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,
                                                   const std::string& staged);
 
 // Runs `work` with access to the files of all users of this user's clusters. Without root, that is

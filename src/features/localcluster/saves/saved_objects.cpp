@@ -76,8 +76,8 @@ void relocate_objects(backup::ClusterState& state, const std::string& from, cons
   }
 }
 
-PodNames mark_as_restarted(backup::ClusterState& state,
-                           const cmdutil::LocalClusterSettings& settings, WallTime now) {
+PodNames mark_as_restarted(backup::ClusterState& state, const LocalClusterSettings& settings,
+                           WallTime now) {
   std::set<std::string> nodes;
   backup::edit_objects<corev1::Node>(state, [&](api::Document<corev1::Node>& node) {
     if (settings.number_of_node(node->name()) == 0 || wellknown::is_virtual(node.json())) return;
@@ -107,15 +107,15 @@ PodNames mark_as_restarted(backup::ClusterState& state,
 }
 
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
-                                             const cmdutil::LocalClusterSettings& settings,
+                                             const LocalClusterSettings& settings,
                                              const std::string& directory) {
   std::vector<std::string> shared;
-  if (settings.share_home == cmdutil::HomeSharing::read_write && !settings.home.empty())
+  if (settings.share_home == HomeSharing::read_write && !settings.home.empty())
     shared.push_back(settings.home);
-  std::vector<cmdutil::NodeMount> mounts = settings.mounts;
-  for (const cmdutil::NodeSettings& node : settings.node_settings)
+  std::vector<NodeMount> mounts = settings.mounts;
+  for (const NodeSettings& node : settings.node_settings)
     mounts.insert(mounts.end(), node.mounts.begin(), node.mounts.end());
-  for (const cmdutil::NodeMount& mount : mounts) {
+  for (const NodeMount& mount : mounts) {
     if (!mount.read_only) shared.push_back(mount.target);
   }
   std::vector<std::string> out;
@@ -126,7 +126,7 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
     };
     if (path.empty() || is_within(path, directory)) return;
     // Volumes in a directory that a server flag names are below kHostRoot.
-    if (!is_within(path, cmdutil::kHostRoot) && std::ranges::none_of(shared, overlaps)) return;
+    if (!is_within(path, kHostRoot) && std::ranges::none_of(shared, overlaps)) return;
     if (named.insert(path).second) out.push_back(path + " (" + used_by + ")");
   };
   const auto add_pod = [&](corev1::PodSpec pod, const std::string& used_by) {

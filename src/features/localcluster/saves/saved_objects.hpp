@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "skiff/features/backup/cluster_state.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 namespace skiff::localcluster {
 
@@ -19,13 +19,13 @@ using PodNames = std::map<std::string, std::string>;
 
 // Records that no process of the cluster runs any more: pods are not ready, Leases are free, and
 // agents may join again with new keys. Returns the pods that were ready on nodes that will start.
-PodNames mark_as_restarted(backup::ClusterState& state,
-                           const cmdutil::LocalClusterSettings& settings, WallTime now);
+PodNames mark_as_restarted(backup::ClusterState& state, const LocalClusterSettings& settings,
+                           WallTime now);
 
 // The host's folders that pods, workloads and PersistentVolumes can write to, each once, as
 // "PATH (pod NAMESPACE/NAME)". `directory` is the cluster's own.
 std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
-                                             const cmdutil::LocalClusterSettings& settings,
+                                             const LocalClusterSettings& settings,
                                              const std::string& directory);
 
 // The local-path volumes whose data is not in the cluster's `directory`, as "NAMESPACE/CLAIM

@@ -24,6 +24,7 @@
 #include "nodes/machine.hpp"
 #include "nodes/mount_points.hpp"
 #include "ports/host_ports.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -34,7 +35,6 @@
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "supervisor/supervisor.hpp"
@@ -419,7 +419,7 @@ Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
   constexpr std::uint64_t kNamespaces = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
   auto run = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    ::prctl(PR_SET_NAME, cmdutil::kNamespaceInitName);
+    ::prctl(PR_SET_NAME, kNamespaceInitName);
     ::close(ends[0]);
     ::close(network_lock);
     release_inherited_lock();  // it would also lead nodes to the host's files
@@ -443,6 +443,30 @@ Result<void> remove_cluster_files(const std::string& directory) {
     (void)run_as_namespace_root(mappings, 0, remove);
   }
   return sys::remove_tree(directory);  // reports what is left
+}
+
+std::string userns_blocker() {
+  struct Sysctl {
+    const char* name;
+    const char* file;
+    const char* disabled_value;
+    const char* enabled_value;
+  };
+  constexpr Sysctl kSysctls[] = {
+      {"kernel.apparmor_restrict_unprivileged_userns",
+       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
+      {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
+      {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
+  };
+  if (::geteuid() == 0) return "";
+  for (const Sysctl& s : kSysctls) {
+    if (trim(files::read_or_empty(s.file)) != s.disabled_value) continue;
+    return fmt::format(
+        "unprivileged user namespaces are disabled; to enable them until the next boot, run: "
+        "sudo sysctl -w {}={}",
+        s.name, s.enabled_value);
+  }
+  return "";
 }
 
 }  // namespace skiff::localcluster

@@ -13,6 +13,7 @@
 #include <string>
 
 #include "cluster/image_cache.hpp"
+#include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
 #include "egress/datagram_egress.hpp"
 #include "egress/egress.hpp"
@@ -27,6 +28,7 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -37,7 +39,6 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/lib/pki/renewal.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
-#include "skiff/program/cmdutil/local_cluster.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 #include "skiff/program/daemon/heap_maintenance.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -54,8 +55,7 @@ constexpr Duration kCollectionInterval = 3s;
 using IndexTimes = std::vector<std::filesystem::file_time_type>;
 
 // Changes whenever an image does, so that an idle cluster gets no requests.
-IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
-                             const std::set<std::string>& nodes) {
+IndexTimes image_index_times(const LocalCluster& cluster, const std::set<std::string>& nodes) {
   IndexTimes out;
   for (const std::string& node : nodes) {
     std::error_code ec;
@@ -68,8 +68,7 @@ IndexTimes image_index_times(const cmdutil::LocalCluster& cluster,
 // that, because all nodes use the server's imported images in place. Also trims the image cache.
 // Runs until it is cancelled. `running` has the names of the nodes that run. The pointees outlive
 // the task.
-Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
-                                   client::HttpClient* client,
+Task<void> collect_replaced_images(Env env, LocalCluster cluster, client::HttpClient* client,
                                    const std::set<std::string>* running) {
   IndexTimes seen;
   Backoff backoff(kCollectionInterval, 20s);
@@ -83,11 +82,11 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
     }
     if (env.clock->now() < due) continue;
     std::vector<std::string> nodes(running->begin(), running->end());
-    std::ranges::sort(nodes, std::greater(), cmdutil::node_number);
+    std::ranges::sort(nodes, std::greater(), node_number);
     if (const auto settings = cluster.settings()) {
-      for (std::string& node : nodes) node = settings->name_of_node(cmdutil::node_number(node));
+      for (std::string& node : nodes) node = settings->name_of_node(node_number(node));
     }
-    const auto kept = co_await env.blocking->run([&] { return commands::images_of_pods(cluster); });
+    const auto kept = co_await env.blocking->run([&] { return images_of_pods(cluster); });
     const Result<commands::PruneResult> pruned = co_await commands::prune_cluster_images(
         client, nodes, commands::PruneScope::replaced, kept);
     const bool trimmed = co_await trim_image_cache(env, cluster);
@@ -105,7 +104,7 @@ Task<void> collect_replaced_images(Env env, cmdutil::LocalCluster cluster,
 
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.
-Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cmdutil::LocalCluster& cluster) {
+Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const LocalCluster& cluster) {
   sys::System& system = sys::real_system();
   if (::geteuid() != 0) {
     if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
@@ -123,7 +122,7 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cmdutil::LocalCluster& 
   const std::string suffix = pki::sha256_hex(cluster.directory()).substr(0, 8);
   const std::string name = "skiff-up-" + cluster.name() + "-" + suffix;
   // Containers do have the same directory, so each stays below its own cgroup.
-  return sys::make_cgroups(system, cmdutil::in_container_image() ? name : "", name);
+  return sys::make_cgroups(system, in_container_image() ? name : "", name);
 }
 
 // Creates `group`, and returns the files to which a machine writes "0" to join it.
@@ -139,8 +138,7 @@ Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* cgroups,
 }
 
 // Nodes run the executable from the cluster's directory, where their image stores can link to it.
-Result<std::string> install_program(const cmdutil::LocalCluster& cluster,
-                                    const std::string& program) {
+Result<std::string> install_program(const LocalCluster& cluster, const std::string& program) {
   const std::string path = cluster.file("skiff");
   std::error_code ec;
   if (fs::equivalent(program, path, ec)) return path;
@@ -153,9 +151,9 @@ Result<std::string> install_program(const cmdutil::LocalCluster& cluster,
 
 class Supervisor {
  public:
-  Supervisor(asio::io_context& io, cmdutil::LocalCluster cluster,
-             cmdutil::LocalClusterSettings settings, PortChoice choice, HostPorts host_ports,
-             std::string program, InitProcess init, sys::Cgroups* cgroups)
+  Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
+             PortChoice choice, HostPorts host_ports, std::string program, InitProcess init,
+             sys::Cgroups* cgroups)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
         choice_(choice),
@@ -280,7 +278,7 @@ class Supervisor {
   }
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
-    const std::string name = cmdutil::node_name(number);
+    const std::string name = node_name(number);
     SKIFF_TRY(const auto cgroup_files, create_node_cgroup(cgroups_, name));
     if (const NodeSize size = size_of_node(settings_, number);
         cgroups_ != nullptr && !size.empty()) {
@@ -312,7 +310,7 @@ class Supervisor {
   // All at once, because none is ready without a quorum.
   Result<void> start_servers(int first) {
     for (int n = first; n <= settings_.servers() && !shutting_down_; ++n) {
-      if (running_.contains(cmdutil::node_name(n))) continue;
+      if (running_.contains(node_name(n))) continue;
       if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
       SKIFF_TRY(const auto arguments, server_arguments(cluster_, settings_, n, random_));
       SKIFF_CHECK(start_machine(n, arguments));
@@ -325,7 +323,7 @@ class Supervisor {
     SKIFF_CO_CHECK(start_servers(2));
     std::string token;
     for (int n = 2; n <= settings_.nodes; ++n) {
-      if (running_.contains(cmdutil::node_name(n))) continue;
+      if (running_.contains(node_name(n))) continue;
       if (contains(settings_.stopped_nodes, settings_.name_of_node(n))) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
@@ -373,7 +371,7 @@ class Supervisor {
     for (Backoff backoff(100ms, 10s);;) {
       ports_->watch(*client_, settings_);
       for (const std::string& name : running_) {
-        if (cmdutil::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
+        if (node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
       }
       const Result<void> started = co_await start_agents();
       if (!started) {  // for example, while several servers elect a leader
@@ -408,7 +406,7 @@ class Supervisor {
     if (shutting_down_ && !name.empty() && !running_.empty()) return;
     if (shutting_down_) return request_exit();
     if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
-    if (name.empty() || name == cmdutil::node_name(1))
+    if (name.empty() || name == node_name(1))
       request_exit();  // without its server there is no cluster
   }
 
@@ -445,8 +443,8 @@ class Supervisor {
     }
   }
 
-  cmdutil::LocalCluster cluster_;
-  cmdutil::LocalClusterSettings settings_;
+  LocalCluster cluster_;
+  LocalClusterSettings settings_;
   PortChoice choice_;
   HostPorts host_ports_;
   std::string program_;
@@ -478,11 +476,11 @@ class Supervisor {
   bool exiting_ = false;
 };
 
-Result<int> run_supervisor(const cmdutil::LocalCluster& cluster, const std::string& executable,
+Result<int> run_supervisor(const LocalCluster& cluster, const std::string& executable,
                            PortChoice choice, std::vector<std::string> clusters) {
   SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
-  SKIFF_TRY(const cmdutil::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
   SKIFF_TRY(const UniqueFd network_lock, claim_network(cluster, settings, clusters));
   // This forks, so it must precede the first thread.
@@ -519,7 +517,7 @@ Result<int> supervisor_main(cmdutil::CommandLine& line) {
             line.parse("skiff up starts this process.\n", {3, cmdutil::CommandLine::kUnlimited}));
   daemon::raise_file_limit();
   ::umask(022);
-  return run_supervisor(cmdutil::LocalCluster::at(words[0]), words[1], choice,
+  return run_supervisor(LocalCluster::at(words[0]), words[1], choice,
                         {words.begin() + 2, words.end()});
 }
 

@@ -42,7 +42,8 @@ std::string kubelet_arguments(const std::string& kind, const std::string& argume
 
 std::string labels_of(const ClusterDescription& cluster) {
   Strings out;
-  for (const cmdutil::NodeLabel& label : cluster.settings.labels) out.push_back(label.to_string());
+  for (const localcluster::NodeLabel& label : cluster.settings.labels)
+    out.push_back(label.to_string());
   return join(out, " ");
 }
 
@@ -61,7 +62,7 @@ TEST_CASE("an empty configuration has kind's defaults") {
   CHECK(cluster.name == "kind");
   CHECK(cluster.settings.conventions.context == "kind-kind");
   CHECK(cluster.settings.node_settings ==
-        std::vector<cmdutil::NodeSettings>{{"kind-control-plane", true}});
+        std::vector<localcluster::NodeSettings>{{"kind-control-plane", true}});
   CHECK(contains(cluster.settings.server_flags, "--cluster-cidr=10.244.0.0/16"));
   CHECK(contains(cluster.settings.server_flags, "--service-cidr=10.96.0.0/16"));
   CHECK((!cluster.port && cluster.settings.labels.empty() && cluster.warnings.empty()));
@@ -71,7 +72,7 @@ TEST_CASE("nodes are numbered within their role, and control plane nodes come fi
   const ClusterDescription cluster = translated(
       "name: v1.35\nnodes: [{role: worker, labels: {a: 1}}, {}, {role: worker, labels: {b: true}}, "
       "{}]");
-  const cmdutil::LocalClusterSettings& s = cluster.settings;
+  const localcluster::LocalClusterSettings& s = cluster.settings;
   CHECK((s.nodes == 4 && s.servers() == 2));
   CHECK(s.name_of_node(2) == "v1.35-control-plane2");
   CHECK(s.name_of_node(3) == "v1.35-worker");
@@ -131,7 +132,7 @@ TEST_CASE("each node gets the patches that kind would apply to it") {
                         "{max-pods: \"5\", register-with-taints: \"k=v:NoExecute\", eviction-hard: "
                         "memory.available<1Gi, system-reserved: \"cpu=1,memory=2Gi\"}") +
       "\n- role: worker\n  " + kubelet_arguments("InitConfiguration", "{node-labels: c=3}"));
-  const cmdutil::LocalClusterSettings& s = cluster.settings;
+  const localcluster::LocalClusterSettings& s = cluster.settings;
   CHECK(labels_of(cluster) ==
         "node-1:a=1 node-1:b=2 node-1:node.kubernetes.io/exclude-from-external-load-balancers=");
   CHECK(s.of_node(1).flags.empty());
@@ -149,15 +150,15 @@ TEST_CASE("labels stay as they were written") {
 }
 
 TEST_CASE("ports and mounts have kind's defaults") {
-  const cmdutil::NodeSettings node = translated(R"(nodes:
+  const localcluster::NodeSettings node = translated(R"(nodes:
 - extraPortMappings: [{containerPort: 80, hostPort: 8080}, {containerPort: 53, hostPort: -1, protocol: udp, listenAddress: 127.0.0.2}]
   extraMounts: [{hostPath: /b, containerPath: /data/b/, readOnly: true}, {hostPath: ./a, containerPath: /data}])")
-                                         .settings.of_node(1);
+                                              .settings.of_node(1);
   CHECK(node.ports ==
-        std::vector<cmdutil::PortMapping>{{"0.0.0.0", 8080, 80}, {"127.0.0.2", 0, 53, true}});
+        std::vector<localcluster::PortMapping>{{"0.0.0.0", 8080, 80}, {"127.0.0.2", 0, 53, true}});
   CHECK(node.mounts ==
-        std::vector<cmdutil::NodeMount>{{std::filesystem::current_path() / "a", "/data"},
-                                        {"/b", "/data/b", true}});
+        std::vector<localcluster::NodeMount>{{std::filesystem::current_path() / "a", "/data"},
+                                             {"/b", "/data/b", true}});
 }
 
 TEST_CASE("a file of the API server is found through its volume and the node's mount") {

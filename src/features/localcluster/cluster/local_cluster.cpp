@@ -1,4 +1,4 @@
-#include "skiff/program/cmdutil/local_cluster.hpp"
+#include "skiff/features/localcluster/local_cluster.hpp"
 
 #include <fcntl.h>
 #include <grp.h>
@@ -24,7 +24,7 @@
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
-namespace skiff::cmdutil {
+namespace skiff::localcluster {
 namespace {
 
 namespace fs = std::filesystem;
@@ -61,9 +61,9 @@ struct flock whole_file_lock(short type) {
 
 std::vector<std::string> searched_directories() {
   std::vector<std::string> out = {clusters_directory()};
-  const std::optional<LocalUser> user = sudo_user();
-  if (user && getenv_or_empty("SKIFF_CLUSTERS").empty()) {
-    const std::string data = getenv_or_empty("XDG_DATA_HOME");
+  const std::optional<cmdutil::LocalUser> user = cmdutil::sudo_user();
+  if (user && cmdutil::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
+    const std::string data = cmdutil::getenv_or_empty("XDG_DATA_HOME");
     out.push_back((data.empty() ? user->home + "/.local/share" : data) + "/skiff/clusters");
   }
   return out;
@@ -112,7 +112,7 @@ std::string NodeMount::to_string() const {
 }
 
 Result<AllowedPort> AllowedPort::parse(std::string_view text) {
-  SKIFF_TRY(const std::uint16_t port, kPortNumber(text));
+  SKIFF_TRY(const std::uint16_t port, cmdutil::kPortNumber(text));
   return AllowedPort{port};
 }
 
@@ -184,9 +184,9 @@ std::int64_t LocalClusterSettings::servers() const {
 }
 
 std::string clusters_directory() {
-  const std::string chosen = getenv_or_empty("SKIFF_CLUSTERS");
+  const std::string chosen = cmdutil::getenv_or_empty("SKIFF_CLUSTERS");
   std::error_code ec;
-  return fs::absolute(chosen.empty() ? default_data_dir() + "/clusters" : chosen, ec);
+  return fs::absolute(chosen.empty() ? cmdutil::default_data_dir() + "/clusters" : chosen, ec);
 }
 
 Result<LocalCluster> LocalCluster::named(const std::string& name) {
@@ -224,7 +224,7 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
   std::vector<LocalCluster> found = all();
   std::erase_if(found, [&](const LocalCluster& cluster) {
     const auto own = cluster.read_kubeconfig();
-    return !own || !is_current_cluster(kubeconfig, *own);
+    return !own || !cmdutil::is_current_cluster(kubeconfig, *own);
   });
   return found.size() == 1 ? std::optional(found.front()) : std::nullopt;
 }
@@ -379,7 +379,7 @@ Result<void> LocalCluster::become_owner() const {
     return errno_error(errno, "failed to switch to the owner of " + directory_);
   }
   ::prctl(PR_SET_DUMPABLE, 1);  // or the ID maps of child processes could not be written
-  if (const auto user = user_by_id(s.st_uid)) ::setenv("HOME", user->home.c_str(), 1);
+  if (const auto user = cmdutil::user_by_id(s.st_uid)) ::setenv("HOME", user->home.c_str(), 1);
   return {};
 }
 
@@ -422,4 +422,4 @@ std::string path_on_node(const std::string& path) {
   return kHostRoot + (ec ? path : real.string());
 }
 
-}  // namespace skiff::cmdutil
+}  // namespace skiff::localcluster

@@ -25,7 +25,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/lib/base/result.hpp"
 
-namespace skiff::cmdutil {
+namespace skiff::localcluster {
 
 // Whether this process runs in skiff's container image, outside its nodes.
 bool in_container_image();
@@ -255,4 +255,4 @@ inline constexpr const char* kHostRoot = "/host";
 // The path at which nodes see the host's `path`.
 std::string path_on_node(const std::string& path);
 
-}  // namespace skiff::cmdutil
+}  // namespace skiff::localcluster
