@@ -11,7 +11,7 @@ inline constexpr const char* kRancherProvisioner = "rancher.io/local-path";
 inline constexpr const char* kNodePaths = "skiff.io/local-paths";
 // Label of a PersistentVolume: the node whose storage directory holds it.
 inline constexpr const char* kNode = "skiff.io/node";
-// Annotation of a PersistentVolume that all nodes of a local cluster can use: they share a disk.
+// Annotation of a PersistentVolume that several nodes can use: they share a disk.
 // Its node creates the directory without waiting for a pod.
 inline constexpr const char* kShared = "skiff.io/shared";
 // Annotation of a PVC, copied to its PersistentVolume: the deleted volume of the same namespace

@@ -43,6 +43,9 @@ struct Options {
   // built-in DNS is disabled.
   std::string cluster_dns;
   bool rancher_local_path = true;  // serve the StorageClasses of rancher.io/local-path
+  // The nodes with this label can use each other's local-path volumes, so a claim for several nodes
+  // gets a volume for all of them. Their kubelets need Options::shares_storage.
+  std::optional<std::string> shared_storage_label;
   // The client identity for APIService availability checks. If unset, they are disabled.
   std::function<Task<http::TlsIdentity>()> front_proxy;
   // A node becomes Unknown if neither its Lease nor its status is renewed within this period.

@@ -59,8 +59,10 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
 // Keys with a namespace are claims, the others volumes.
 class LocalPathProvisioner final : public LoopController {
  public:
-  LocalPathProvisioner(Context context, bool serves_rancher)
-      : LoopController(context, "local-path"), serves_rancher_(serves_rancher) {
+  LocalPathProvisioner(Context context, const Options& options)
+      : LoopController(context, "local-path"),
+        serves_rancher_(options.rancher_local_path),
+        shared_label_(options.shared_storage_label) {
     const auto unbound_claims = [this](auto) {
       return all_where(claims_, [](Pvc claim) { return claim.spec().volume_name().empty(); });
     };
@@ -155,7 +157,7 @@ class LocalPathProvisioner final : public LoopController {
         Error{Code::invalid,
               "local-path volumes are created on the first pod's node; the "
               "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
-    if (node) volume = local_volume(*claim, *storage_class, *node);
+    if (node) volume = local_volume(*claim, *storage_class, *node, shared_label_);
     if (!volume) {
       event(*claim, "Warning", "ProvisioningFailed",
             "failed to provision volume with StorageClass \"" + storage_class->name() +
@@ -222,6 +224,7 @@ class LocalPathProvisioner final : public LoopController {
   }
 
   bool serves_rancher_;
+  std::optional<std::string> shared_label_;
   CachedResource<api::appsv1::Deployment> deployments_ = resource<api::appsv1::Deployment>();
   CachedResource<api::rbacv1::ClusterRole> roles_ = resource<api::rbacv1::ClusterRole>();
   CachedResource<api::rbacv1::ClusterRoleBinding> bindings_ =
@@ -235,7 +238,7 @@ class LocalPathProvisioner final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_local_path(Context context, const Options& options) {
-  return std::make_unique<LocalPathProvisioner>(context, options.rancher_local_path);
+  return std::make_unique<LocalPathProvisioner>(context, options);
 }
 
 }  // namespace skiff::controllers

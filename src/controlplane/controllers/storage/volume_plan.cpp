@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -101,7 +100,8 @@ Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume)
 }
 
 Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
-                                  corev1::Node node) {
+                                  corev1::Node node,
+                                  const std::optional<std::string>& shared_label) {
   constexpr const char* kHostname = "kubernetes.io/hostname";
   SKIFF_TRY(const std::string directory, volume_directory(storage_class, node));
   SKIFF_CHECK(CString::from(directory, "the directory of node " + node.name()));
@@ -128,8 +128,8 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
   }
   spec.local().set_path(directory + "/" + name);
   const auto term = spec.node_affinity().required().node_selector_terms().add();
-  if (is_for_several_nodes(claim) && node.labels().contains(wellknown::kLocalCluster)) {
-    term.match_expressions().add().set_key(wellknown::kLocalCluster).set_operator("Exists");
+  if (shared_label && is_for_several_nodes(claim) && node.labels().contains(*shared_label)) {
+    term.match_expressions().add().set_key(*shared_label).set_operator("Exists");
     volume.edit().metadata().annotations().set(wellknown::local_path::kShared, "");
     return bound_volume(*volume, claim);
   }

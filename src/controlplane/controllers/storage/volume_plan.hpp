@@ -2,6 +2,7 @@
 // the Kubernetes documentation). Pure functions.
 #pragma once
 
+#include <optional>
 #include <span>
 #include <string>
 
@@ -42,8 +43,9 @@ Document<Pvc> bound_claim(Pvc claim, const std::string& volume);
 Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume);
 
 // Builds a local-path PV on `node` for the PVC. Fails with unavailable if the node does not
-// advertise the directory.
+// advertise the directory. See Options::shared_storage_label for `shared_label`.
 Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
-                                  corev1::Node node);
+                                  corev1::Node node,
+                                  const std::optional<std::string>& shared_label);
 
 }  // namespace skiff::controllers

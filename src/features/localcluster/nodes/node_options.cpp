@@ -37,6 +37,7 @@ void set_node_options(agent::WorkerOptions& options) {
 void set_server_options(server::ServerOptions& options) {
   if (!own_label(options.worker, wellknown::kLocalCluster)) return;
   options.controllers.disabled.insert("service-lb");  // the supervisor takes its place
+  options.controllers.shared_storage_label = wellknown::kLocalCluster;
   options.state_is_disposable = true;
   options.static_pods_without_database = false;  // the exit tells `skiff up` of the failure
 }
