@@ -89,6 +89,7 @@ nav:
 - Known issues: known-issues.md
 - Reference:
   - reference/flags.md
+  - reference/configuration.md
   - reference/requirements.md
   - reference/memory.md
   - reference/limits.md
@@ -100,7 +101,9 @@ nav:
   - reference/formats.md
   - reference/data-directory.md
   - reference/deletion.md
-  - reference/operations.md
+  - reference/repair.md
+  - reference/diagnostics.md
+  - reference/metrics.md
   - reference/k3s.md
   - reference/networking.md
   - reference/ingress-annotations.md

@@ -365,7 +365,7 @@ Result<void> check_local_keys(const std::string& data_dir) {
   if (loaded) return {};
   return invalid(
       fmt::format("{}; the snapshot has no keys, so repair this file first: see "
-                  "docs/guides/backup-and-restore.md",
+                  "docs/reference/repair.md",
                   loaded.error().message));
 }
 

@@ -101,7 +101,7 @@ void check_server(const cmdutil::ClusterStatus& server, Health& out) {
   for (const auto& problem : server.key_troubles) {
     out.warnings.push_back({problem,
                             "unless you are rotating this key, restore the file before the server "
-                            "restarts: see docs/guides/backup-and-restore.md"});
+                            "restarts: see docs/reference/repair.md"});
   }
   for (const auto& failure : server.snapshot_troubles) {
     out.warnings.push_back(
