@@ -95,8 +95,8 @@ def known_tests():
 
 
 def missing_security_tests(tests):
-    """The tests that docs/reference/security.md names behind its claims exist."""
-    text = (ROOT / "docs/reference/security.md").read_text()
+    """The tests that the security model and its list of claims name exist."""
+    text = (ROOT / "docs/reference/security.md").read_text() + (ROOT / "tests/security.md").read_text()
     known = (
         tests
         | {"unit." + path.name for path in (*ROOT.glob("tests/unit/*"), *ROOT.glob("tests/unit/*/*"))}
@@ -109,7 +109,7 @@ def missing_security_tests(tests):
     named = re.findall(r"\b(?:e2e|unit)\.\w+|\w+_test\b|testdata/\w+\.txt", text)
     for row in re.findall(r"^\|.*", text.partition("## Container runtime advisories")[2], re.M):
         named += re.findall(r"`([a-z_]+)`", row.split("|")[-2])
-    return [f"docs/reference/security.md: there is no test {name}" for name in sorted(set(named) - known)]
+    return [f"security.md: there is no test {name}" for name in sorted(set(named) - known)]
 
 
 def missing_difference_tests(tests):

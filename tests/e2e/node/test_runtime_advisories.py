@@ -1,4 +1,4 @@
-"""One attempt for each class of published runtime vulnerabilities. docs/reference/security.md cites the tests' names.
+"""One attempt for each class of published runtime vulnerabilities. tests/security.md cites the tests' names.
 
 A successful attack would only read or change the files in `canary`. e2e.hostile_images covers the masks of /proc and users."""
 import contextlib
