@@ -120,7 +120,6 @@ nav:
     - internals/fuzzing.md
     - internals/installation.md
     - internals/node.md
-    - internals/profiles.md
     - internals/raft.md
     - internals/registry.md
     - internals/releases.md
