@@ -1,4 +1,4 @@
-// The scanner of parse_json() and JsonIndex. See docs/decisions/0003-own-netlink.md.
+// The scanner of parse_json() and JsonIndex. See docs/decisions/0003-libraries.md.
 #pragma once
 
 // RapidJSON defines this only with NDEBUG. It keeps the stream in registers.

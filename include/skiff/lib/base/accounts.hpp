@@ -1,5 +1,5 @@
 // What each namespace holds of the resources that all share, and the rules for when one runs short
-// (docs/decisions/0056-shares-and-proxy-identity.md). `Shares` applies them to leases.
+// (docs/decisions/0056-shared-limits.md). `Shares` applies them to leases.
 #pragma once
 
 #include <cstdint>

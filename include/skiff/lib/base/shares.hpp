@@ -1,4 +1,4 @@
-// A bounded resource that tenants share (docs/decisions/0056-shares-and-proxy-identity.md).
+// A bounded resource that tenants share (docs/decisions/0056-shared-limits.md).
 //
 // One tenant may use all of it while nobody else needs any. Once it is full, a request displaces
 // the oldest leases of the tenant that holds the most, so nobody can keep others out by coming

@@ -3,7 +3,7 @@
 // authenticated with its position, so modification, reordering and truncation are detected.
 //
 // The key is derived with scrypt (RFC 7914), which costs a quarter of a second and 64 MiB per guess
-// (docs/decisions/0003-own-netlink.md).
+// (docs/decisions/0003-libraries.md).
 #pragma once
 
 #include <memory>
