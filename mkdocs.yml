@@ -125,6 +125,5 @@ nav:
     - internals/releases.md
     - internals/simulation.md
     - internals/store.md
-    - internals/streams.md
     - internals/upstream.md
   - Decisions: decisions/README.md
