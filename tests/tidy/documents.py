@@ -113,8 +113,11 @@ def missing_security_tests(tests):
 
 
 def missing_difference_tests(tests):
-    named = set(re.findall(r"\be2e\.\w+", (ROOT / "docs/reference/differences.md").read_text()))
-    return [f"docs/reference/differences.md: there is no test {name}" for name in sorted(named - tests)]
+    return [
+        f"{page}: there is no test {name}"
+        for page in ("docs/reference/differences.md", "tests/upstream/differences.md")
+        for name in sorted(set(re.findall(r"\be2e\.\w+", (ROOT / page).read_text())) - tests)
+    ]
 
 
 def wrong_translations(flags):
