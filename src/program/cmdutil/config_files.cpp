@@ -81,11 +81,4 @@ std::vector<std::string> environment_variables() {
   return out;
 }
 
-Result<api::Value> read_yaml_file(const std::string& path) {
-  SKIFF_TRY(const auto text, annotate(files::read(path), path));
-  auto document = api::parse_yaml(text);
-  if (!document) return annotate(document.error(), path);
-  return document;
-}
-
 }  // namespace skiff::cmdutil

@@ -34,8 +34,4 @@ Result<FileSettings> apply_drop_ins(const std::string& path, FileSettings settin
 // This process's environment, as "NAME=VALUE".
 std::vector<std::string> environment_variables();
 
-// Reads YAML files named by flags. Blocks.
-// The document of a YAML or JSON file; errors name the file.
-Result<api::Value> read_yaml_file(const std::string& path);
-
 }  // namespace skiff::cmdutil
