@@ -4,13 +4,13 @@
 
 #include <filesystem>
 
-#include "skiff/api/config_file.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/http/redirect.hpp"
+#include "skiff/program/cmdutil/manifest_text.hpp"
 #include "skiff/program/cmdutil/standard_input.hpp"
 
 namespace skiff::kubectl {
@@ -39,31 +39,6 @@ Result<void> add_document(const Value& document, std::vector<Value>& out) {
     SKIFF_CHECK(add_document(item, out));
   }
   return {};
-}
-
-// JSON objects that follow each other, as jq prints them; nullopt if `text` is anything else.
-std::optional<std::vector<Value>> parse_json_stream(std::string_view text,
-                                                    api::ParseLimits limits) {
-  std::vector<Value> out;
-  std::size_t begin = 0;
-  std::int64_t depth = 0;
-  bool in_string = false;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '"') {
-      in_string = !in_string;
-    } else if (in_string) {
-      if (text[i] == '\\') ++i;
-    } else if (text[i] == '{') {
-      ++depth;
-    } else if (text[i] == '}' && --depth == 0) {
-      Result<Value> object = api::parse_json(text.substr(begin, i + 1 - begin), limits);
-      if (!object) return std::nullopt;
-      out.push_back(std::move(*object));
-      begin = i + 1;
-    }
-  }
-  if (!trim(text.substr(begin), " \t\r\n").empty()) return std::nullopt;
-  return out;
 }
 
 Result<void> list_manifests(const fs::path& directory, bool recursive,
@@ -210,16 +185,9 @@ Result<void> complete_manifest(const Session& s, Value& document) {
 
 Result<std::vector<Value>> parse_manifests(std::string_view text) {
   const api::ParseLimits limits{kMaxManifestBytes, api::kStoredLimits.max_depth};
-  Result<std::vector<Value>> documents = api::parse_yaml_stream(text, limits);
-  if (!documents) {
-    // JSON allows some characters that YAML does not.
-    const Result<std::string> decoded = api::decode_text(text);
-    auto objects = parse_json_stream(decoded ? std::string_view(*decoded) : text, limits);
-    if (!objects) return documents.error();
-    documents = std::move(*objects);
-  }
+  SKIFF_TRY(const std::vector<Value> documents, cmdutil::parse_manifest_text(text, limits));
   std::vector<Value> out;
-  for (const Value& document : *documents) SKIFF_CHECK(add_document(document, out));
+  for (const Value& document : documents) SKIFF_CHECK(add_document(document, out));
   return out;
 }
 

@@ -16,6 +16,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/pki/certificate.hpp"
+#include "skiff/program/cmdutil/manifest_text.hpp"
 
 namespace skiff::manifests {
 namespace {
@@ -162,7 +163,7 @@ ManifestFiles read_manifests(const std::vector<std::string>& directories) {
 
 Result<std::vector<Value>> parse_manifest(std::string_view text) {
   SKIFF_TRY(std::vector<Value> documents,
-            api::parse_yaml_stream(text, {.max_bytes = kMaxFileBytes}));
+            cmdutil::parse_manifest_text(text, {.max_bytes = kMaxFileBytes}));
   std::vector<Value> out;
   for (std::size_t i = 0; i < documents.size(); ++i) {
     SKIFF_CHECK(add_objects(std::move(documents[i]), i + 1, out));

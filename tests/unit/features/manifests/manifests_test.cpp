@@ -328,6 +328,16 @@ TEST_CASE("manifests are applied after the Addon CRD was deleted") {
   CHECK(b.value("one") == "2");
 }
 
+TEST_CASE("a manifest may be JSON objects that follow each other") {
+  const std::string object = R"({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "}"}})";
+  for (const char* separator : {"", "\n", "\r\n"}) {
+    const auto objects = parse_manifest(object + separator + object);
+    REQUIRE(test::ok(objects));
+    CHECK(objects->size() == 2);
+  }
+  CHECK_FALSE(parse_manifest(object + object.substr(0, object.size() - 1)).has_value());
+}
+
 TEST_CASE("manifests are read document by document") {
   const auto list = parse_manifest(
       "kind: List\napiVersion: v1\nitems:\n- {apiVersion: v1, kind: Pod, metadata: {name: p, uid: "
