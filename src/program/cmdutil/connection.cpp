@@ -1,5 +1,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 
+#include <cerrno>
+
 #include "skiff/api/stored_json.hpp"
 #include "skiff/program/cmdutil/own_context.hpp"
 
@@ -9,6 +11,10 @@ namespace {
 Result<client::ClusterAccess> read_access(const ClusterTarget& target) {
   auto access = target.access();
   if (access) return access;
+  // The latter is a missing file that the kubeconfig names.
+  if (access.error().code != Code::not_found ||
+      access.error().reason == ErrorReason::from_errno(ENOENT))
+    return unavailable(access.error().message);
   return unavailable(
       "no cluster is configured (create one with skiff up, or select one with --cluster, "
       "--context, --kubeconfig or --data-dir): " +

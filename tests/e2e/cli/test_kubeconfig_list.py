@@ -51,6 +51,14 @@ def test_a_command_reaches_the_cluster(line):
     run(SKIFF, *line.split())
 
 
+def test_a_mistake_is_not_reported_as_a_missing_cluster(files):
+    files["user"].write_text("users: [{name: u, user: {client-key: gone, client-certificate: gone}}]")
+    assert "gone" in (error := run(SKIFF, "status", ok=False).stderr) and "no cluster is" not in error
+    files["user"].write_text("users: {name: u}")
+    assert "line 1" in (error := run(SKIFF, "status", ok=False).stderr) and "no cluster is" not in error
+    assert "no cluster is configured" in run(SKIFF, "status", "--kubeconfig", "/dev/null", ok=False).stderr
+
+
 @with_both
 def test_the_first_entry_wins(real):
     assert kubectl(real, "config get-contexts -o name").stdout == "x\ny\n"
