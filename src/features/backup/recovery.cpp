@@ -212,10 +212,8 @@ std::vector<std::string> describe_losses(store::Salvage& found) {
   for (const std::string& key : found.outdated)
     lines.push_back(describe_key(key) +
                     ": an earlier copy; it may have been changed or deleted since");
-  if (found.incomplete) {
-    lines.emplace_back(
-        "some records are unreadable, with their names: other objects may be missing or outdated");
-  }
+  if (found.incomplete)
+    lines.emplace_back("not all writes were found: other objects may be missing or outdated");
   return lines;
 }
 
@@ -270,7 +268,7 @@ Task<Result<void>> salvage_data_directory(Env env, RestoreRequest r) {
                   snapshot ? "with the help of " + snapshot->info.path : "without a snapshot",
                   lines.empty() ? "; no object is lost" : "");
   const auto report = [&](const std::string& kept_in) {
-    summary += "; the damaged files are kept in " + kept_in;
+    summary += "; the replaced files are kept in " + kept_in;
     daemon::report_repair(r.data_dir, "state.db", "skiff snapshot salvage has " + summary);
   };
   SKIFF_CO_CHECK(co_await replace_database(env, r.data_dir, stage.path(), std::move(state),

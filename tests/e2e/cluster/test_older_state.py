@@ -212,7 +212,8 @@ def test_a_salvage_continues_from_a_newer_snapshot(flags, fault):
     take_snapshot(server)
     server.kill() if fault == "no log" else server.stop()
     run("rm", *server.data.glob("raft/entries-*")) if fault == "no log" else backup.put_back()
-    assert "may be missing" in server.skiff("snapshot", "salvage").stdout
+    output = server.skiff("snapshot", "salvage").stdout
+    assert "may be missing" in output and "unreadable" not in output
     assert server.start().api.names("secret") == ["later"]
     assert api.get("configmap", "changed")["data"] == {"a": "b"}
 
