@@ -105,15 +105,16 @@ std::vector<store::Range> expendable_keys() {
 Result<void> check_state_is_present(const daemon::NodeOptions& node) {
   const std::string& directory = node.data_dir;
   const std::string datastore = daemon::NodeRecord::read(directory).datastore;
-  std::vector<const char*> required;
   // Both files are written only after a database was created.
   const bool had_database = !datastore.empty() || path_exists(directory + "/state.db-mark");
   if (!datastore.empty()) {
-    required.insert(required.end(), {"/pki/ca.crt", "/pki/ca.key", "/pki/service-account.key"});
+    for (const char* name : {"/pki/ca.crt", "/pki/ca.key", "/pki/service-account.key"}) {
+      const Result<void> present = daemon::check_not_lost(directory + name);
+      if (!present) return with_key_advice(present.error());
+    }
   }
-  if (datastore == "raft") required.push_back("/server.json");
-  for (const char* name : required) {
-    const Result<void> present = daemon::check_not_lost(directory + name);
+  if (datastore == "raft") {
+    const Result<void> present = daemon::check_not_lost(directory + "/server.json");
     if (!present) return with_recovery_advice(present.error(), node);
   }
   // A member of a Raft cluster may get its database back from the others.
@@ -122,6 +123,13 @@ Result<void> check_state_is_present(const daemon::NodeOptions& node) {
   if (present) return {};
   if (datastore != "sqlite") return with_recovery_advice(present.error(), node);
   return make_error(Code::invalid, store::kDamagedDatabase, present.error().message);
+}
+
+Error with_key_advice(Error error) {
+  error.message +=
+      "; copy the keys from a backup, another server or an encrypted snapshot; see "
+      "docs/reference/repair.md#repair-a-key-by-hand";
+  return error;
 }
 
 Error with_recovery_advice(Error error, const daemon::NodeOptions& node) {

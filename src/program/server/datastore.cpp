@@ -46,6 +46,11 @@ store::PagingOptions paging_options(const std::string& data_dir) {
   return options;
 }
 
+bool may_mean_damage(const Error& error) {
+  return error.code == Code::invalid || error.code == Code::internal ||
+         error.code == Code::conflict;
+}
+
 }  // namespace
 
 Task<void> Datastore::page_out_periodically() {
@@ -56,11 +61,8 @@ Task<void> Datastore::page_out_periodically() {
 }
 
 // Adds the recovery advice to an error that indicates corrupt files.
-template <class T>
-Result<T> Datastore::with_advice(Result<T> result) const {
-  if (result || !has_database()) return result;
-  const Code code = result.error().code;
-  if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+Result<void> Datastore::with_advice(Result<void> result) const {
+  if (result || !has_database() || !may_mean_damage(result.error())) return result;
   return membership::with_recovery_advice(result.error(), node_);
 }
 
@@ -78,8 +80,10 @@ Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
   exits->defer_task("connections to other servers", [this] { return membership->stop(); });
   if (!opened && membership->shared()) co_return with_advice(opened);
   SKIFF_CO_CHECK(co_await membership->prepare());
-  SKIFF_CO_TRY(identity,
-               with_advice(membership::load_or_create_identity(env_, node_, certificates_)));
+  auto keys = membership::load_or_create_identity(env_, node_, certificates_);
+  if (!keys && has_database() && may_mean_damage(keys.error()))
+    co_return membership::with_key_advice(keys.error());
+  SKIFF_CO_TRY(identity, std::move(keys));
   if (!encryption) {  // generated keys may have come with the join
     SKIFF_CO_TRY(encryption, membership::Encryption::open(env_, options_.encryption));
   }

@@ -52,8 +52,7 @@ class Datastore {
   std::unique_ptr<http::ThreadedServer> https;  // null unless it listens
 
  private:
-  template <class T>
-  Result<T> with_advice(Result<T> result) const;
+  Result<void> with_advice(Result<void> result) const;
   Task<Result<void>> open_store();
   bool recovers_alone() const;
   Task<Result<void>> recover(Error failure);

@@ -117,7 +117,9 @@ def test_a_half_done_rotation_is_neither_reverted_nor_copied(server):
     old = text_of(pki / "ca.key")
     shutil.copy(f"{new}.key", pki / "ca.key")
     server.stop()
-    named = re.search(r"the last pki/ca.key that worked is kept as ([^\s;]+)", server.refused())
+    refusal = server.refused()
+    assert "salvage" not in refusal and "repair-a-key-by-hand" in refusal
+    named = re.search(r"the last pki/ca.key that worked is kept as ([^\s;]+)", refusal)
     assert text_of(pki / "ca.key") == text_of(f"{new}.key") and text_of(pki / ".copies/ca.key").endswith(old)
     assert named and named[1] == str(replaced(server, "pki-ca.key")[old])
     shutil.copy(f"{new}.crt", pki / "ca.crt")

@@ -113,7 +113,9 @@ def test_lost_state_stops_the_server_until_a_snapshot_is_restored(server):
         for damage in lambda: path.write_bytes(b""), lambda: path.write_bytes(b"x" * 5000), path.unlink:
             damage()
             done = server.skiff("server", ok=False)
-            assert done.returncode == 1 and name in done.stderr and str(snapshot) in done.stderr
+            advice = str(snapshot) if name == "state.db" else "repair-a-key-by-hand"
+            assert done.returncode == 1 and name in done.stderr and advice in done.stderr
+            assert ("salvage" in done.stderr) == (name == "state.db")
         path.write_bytes(good)
     (server.data / "state.db").write_bytes(b"")
     server.skiff("snapshot", "restore", snapshot)

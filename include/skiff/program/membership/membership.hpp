@@ -129,7 +129,9 @@ std::vector<store::Range> expendable_keys();
 // one. The reason is store::kDamagedDatabase if only the database of a single server is gone.
 Result<void> check_state_is_present(const daemon::NodeOptions& node);
 
-// Appends to `error` how to recover the server's state.
+// Appends to `error` how to recover the files in the server's pki directory.
+Error with_key_advice(Error error);
+// The same for the server's state.
 Error with_recovery_advice(Error error, const daemon::NodeOptions& node);
 
 }  // namespace skiff::membership
