@@ -47,9 +47,9 @@ enum class Step : std::uint16_t {
   no_new_privileges = 26,
   seccomp = 27,  // flags, program
   loopback = 28,
-  pin = 29,             // namespace file, path
-  stdio_owner = 30,     // uid
-  exec = 31,            // argument count, argument..., variable count, variable...
+  pin = 29,          // namespace file, path
+  stdio_owner = 30,  // uid
+  exec = 31,         // argument count, argument..., variable count, variable..., [name for errors]
   join_container = 32,  // namespaces of the container's first process: flags
   session = 33,         // a session of its own
   make_directory = 34,  // path, mode

@@ -73,6 +73,25 @@ def test_nothing_reaches_the_disk_across_a_restart(disk):
 
 
 @pytest.mark.full
+def test_a_failed_start_does_not_quote_a_secret(server, api):
+    api.create(manifest("Secret", "words", stringData={"word": "canary-first"}))
+    server.load(name="no-entrypoint:1", command=[])
+    cases = {
+        "searched": {"command": ["login $(word)"]},
+        "path": {"command": ["/bin/login $(word)"]},
+        "argument": {"image": "no-entrypoint:1", "command": None, "args": ["login $(word)"]},
+    }
+    for name, fields in cases.items():
+        container = {"envFrom": [{"secretRef": {"name": "words"}}], **fields}
+        api.create(busybox_pod(name, "", container, restartPolicy="Never"))
+    for name in cases:
+        pod = api.wait("pod", name, lambda pod: pod["status"]["phase"] == "Failed")
+        event = api.wait_event(name, "Failed")
+        assert "canary" not in f"{pod} {event}" and "login $(word)" in event["message"]
+    assert not files_with_secrets(server.state + "/sandboxes", server.data / "runtime") and "canary" not in server.log()
+
+
+@pytest.mark.full
 @pytest.mark.isolated
 @pytest.mark.parametrize("uid", [0, 65534])
 def test_nothing_reaches_the_disk_of_a_local_cluster(disk, uid):

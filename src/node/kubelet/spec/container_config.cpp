@@ -2,6 +2,7 @@
 
 #include "common/node_policy.hpp"
 #include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/program_name.hpp"
 #include "spec/admission.hpp"
 #include "spec/dns.hpp"
 #include "spec/resources.hpp"
@@ -10,6 +11,17 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr std::size_t kMaxHostname = 64;  // the kernel's
+
+// Keeps the values of variables out of the error for a program that cannot be executed.
+void name_expanded_program(corev1::Container container, runtime::ContainerConfig& config) {
+  const auto& entrypoint = config.image_config.entrypoint;
+  const bool has_entrypoint = !entrypoint.empty() && !entrypoint.front().empty();
+  const bool is_argument = config.command.empty();
+  if (is_argument && (has_entrypoint || config.args.empty())) return;
+  const std::string written = is_argument ? container.args()[0] : container.command()[0];
+  if (written != (is_argument ? config.args : config.command).front())
+    config.annotations[runtime::kProgramNameAnnotation] = written;
+}
 
 Result<void> check_non_root(const runtime::SecurityContext& security, const std::string& image_user,
                             const std::string& subject) {
@@ -182,6 +194,7 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
   for (const auto& part : container.args()) {
     SKIFF_TRY(c.args.emplace_back(), expand(part, environment, expanded));
   }
+  name_expanded_program(container, c);
   c.working_dir = container.working_dir();
   c.env.assign(environment.begin(), environment.end());
   c.stdin_open = container.stdin_();

@@ -330,14 +330,15 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
     const long r = ::syscall(SYS_faccessat2, AT_FDCWD, path.c_str(), X_OK, AT_EACCESS);
     return (st.st_mode & 0111) == 0 || (r < 0 && errno == EACCES) ? -EACCES : 0;
   };
+  const std::string shown = program_name_.value_or(name);
   if (name.find('/') != std::string::npos) {
     int r = check(name);
     out = name;
     if (r == 0) return 0;
-    error_ = "exec: \"" + name + "\": ";
+    error_ = "exec: \"" + shown + "\": ";
     if (r == -ENOENT || r == -ENOTDIR) {
       error_ +=
-          "stat " + name + (r == -ENOENT ? ": no such file or directory" : ": not a directory");
+          "stat " + shown + (r == -ENOENT ? ": no such file or directory" : ": not a directory");
     } else {
       error_ += r == -EISDIR ? "is a directory" : "permission denied";
     }
@@ -348,10 +349,10 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
     out = std::string(directory.empty() ? "." : directory) + "/" + name;
     if (name.empty() || check(out) != 0) continue;
     if (out.starts_with('/')) return 0;
-    error_ = "exec: \"" + name + "\": cannot run executable found relative to current directory";
+    error_ = "exec: \"" + shown + "\": cannot run executable found relative to current directory";
     return -EACCES;
   }
-  error_ = "exec: \"" + name + "\": executable file not found in $PATH";
+  error_ = "exec: \"" + shown + "\": executable file not found in $PATH";
   return -ENOENT;
 }
 
@@ -365,6 +366,7 @@ int StepRunner::execute(StepFields& f) {
   }
   const std::vector<std::string> args = f.texts();
   std::vector<std::string> env = f.texts();
+  if (!f.done()) program_name_ = f.view();
   if (!f.ok() || args.empty()) return -EBADMSG;
   const char* search_path = nullptr;
   for (std::string& variable : env) {
@@ -411,7 +413,7 @@ int StepRunner::execute(const std::string& program, const std::vector<std::strin
   // Use lower case, as Go and upstream's messages do.
   std::string reason = sys::error_text(error);
   if (!reason.empty() && reason[0] >= 'A' && reason[0] <= 'Z') reason[0] += 'a' - 'A';
-  error_ = "exec " + program + ": " + reason;
+  error_ = "exec " + program_name_.value_or(program) + ": " + reason;
   return -error;
 }
 

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -134,8 +135,9 @@ class StepRunner {
   bool has_terminal_ = false;
   bool setgroups_denied_ = false;  // known in advance with a late fork, which leaves no /proc/self
   bool descriptors_closed_ = false;
-  int userns_fd_ = -1;                  // the pod's user namespace, once it is used
-  const char* deferred_cwd_ = nullptr;  // entered after the switch to the container's user
+  int userns_fd_ = -1;                       // the pod's user namespace, once it is used
+  const char* deferred_cwd_ = nullptr;       // entered after the switch to the container's user
+  std::optional<std::string> program_name_;  // see kProgramNameAnnotation
   bool no_new_privileges_ = false;
   std::string filter_;  // a seccomp program that is not loaded yet
   unsigned filter_flags_ = 0;

@@ -11,6 +11,7 @@
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/lib/linux/selinux.hpp"
 #include "skiff/node/runtime/executor.hpp"
+#include "skiff/node/runtime/program_name.hpp"
 #include "spec/mount_options.hpp"
 #include "spec/oci_spec.hpp"
 #include "steps.hpp"
@@ -384,6 +385,8 @@ class PlanCompiler {
     }
     if (p.args.empty()) return config_error("process.args", "required");
     steps_.begin(Step::exec).texts(p.args).texts(p.env);
+    const auto name = config_.annotations.find(kProgramNameAnnotation);
+    if (is_init_process && name != config_.annotations.end()) steps_.text(name->second);
     return {};
   }
 

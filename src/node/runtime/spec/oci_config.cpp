@@ -7,6 +7,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/security.hpp"
+#include "skiff/node/runtime/program_name.hpp"
 #include "spec/mount_order.hpp"
 
 namespace skiff::runtime {
@@ -256,6 +257,9 @@ Result<oci::Spec> make_oci_config(const OciInputs& in) {
                      {"io.kubernetes.cri.sandbox-name", in.sandbox->name},
                      {"io.kubernetes.cri.sandbox-namespace", in.sandbox->name_space},
                      {"io.kubernetes.cri.sandbox-uid", in.sandbox->uid}};
+  const StringMap& annotations = in.container->annotations;
+  if (const auto name = annotations.find(kProgramNameAnnotation); name != annotations.end())
+    out.annotations.insert(*name);
   return out;
 }
 
