@@ -121,6 +121,8 @@ def test_down_needs_a_cluster_file_with_a_name(user):
         assert "values.yaml" in user.refused("down -f values.yaml")
     user.write("skiff.yaml", "name: default\nfile: base.yaml")
     assert "skiff.yaml: line 2" in user.refused("down -f skiff.yaml")
+    user.write("skiff.yaml", "{name: default, server-flags: [--no-such-flag]}")
+    assert "skiff.yaml: unknown flag" in user.refused("up -f skiff.yaml")
     assert list(user.listed()) == ["default"]
 
 
@@ -248,6 +250,51 @@ def test_a_save_returns_no_access_that_was_withdrawn():
         settings = settings_of(user, name)
         assert not settings["logins"] and not settings.get("allowHostPorts")
         assert settings["serverFlags"] == ["--node-pod-security=baseline"]
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_path_of_a_flag_uncovers_nothing():
+    user = LocalUser(UID)
+    for name in ".ssh/key", "project/.git/config", "project/deploy/notes.txt", "empty/none":
+        user.write(name, "canary\n")
+    mounts = f"empty:{user.home}/.ssh,project:/src,project/.git:/src/.git:ro"
+    user.skiff(f"up --share-home rw --mounts {mounts} --manifests project/deploy -- --audit-log-path project/audit.log")
+    assert on_node(user, f"cd /host{user.home} && find . -type f | sort").split() == [
+        "./project/audit.log",
+        "./project/deploy/notes.txt",
+    ]
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_copy_gets_no_folder_through_a_flag():
+    user = LocalUser(UID)
+    user.write("deploy/notes.txt", "canary\n")
+    user.skiff(f"up --manifests deploy -- --default-local-storage-path={user.home}/volumes")
+    user.skiff("save")
+    output = user.skiff("clone default copy").stdout
+    assert on_node(user, f"ls /host{user.home}").split() == ["deploy"] and "--default-local-storage-path" in output
+    user.skiff("down copy")
+    user.skiff("stop default")
+    user.skiff("up --manifests= -- --default-local-storage-path=")
+    user.skiff("reset default --yes")
+    assert "No such file" in on_node(user, "ls /host")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_directory_of_all_homes_is_never_empty():
+    user = LocalUser(UID)
+    run("mount", "-t", "tmpfs", "-o", "mode=777", "tmpfs", "/home")
+    user.run("mkdir", "-p", "/home/me/project")
+    user.env.update(HOME="/home/me", KUBECONFIG=str(user.config))
+    user.skiff("up --mounts /home/me/project")
+    user.load()
+    api = user.api()
+    api.create(pod_with("all", host_path("/home")))
+    start_pods(api, pod_with("shared", host_path("/home"), mount={"subPath": "me/project"}))
+    api.wait_event("all", text="--mounts /home/me/project:/home/me/project,/home/me")
 
 
 @pytest.mark.isolated

@@ -144,7 +144,7 @@ Result<void> load_cluster_file(UpArguments& a, cmdutil::Flags& flags, bool has_n
   const ScopeExit leave([&] { fs::current_path(before, ec); });
   SKIFF_TRY(OwnClusterFile file, load_own_file(a.file, text, flags));
   if (!has_name_argument && !file.name.empty()) a.name = file.name;
-  return normalize_arguments(a, flags, std::move(file.server_flags));
+  return annotate(normalize_arguments(a, flags, std::move(file.server_flags)), a.file);
 }
 
 template <class Entry>

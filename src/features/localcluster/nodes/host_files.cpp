@@ -93,15 +93,23 @@ Result<Mounts> named_mounts(const LocalClusterSettings& settings, std::int64_t n
   return out;
 }
 
+// Whether another of the `named` mounts may hide or protect a part of `mount`.
+bool is_partly_covered(const NodeMount& mount, const Mounts& named) {
+  return std::ranges::any_of(named, [&](const NodeMount& other) {
+    return &other != &mount && is_at_or_below(other.target, mount.target);
+  });
+}
+
 // A mount of the file alone lets no program replace it by renaming, so one of the `named` folders
-// is preferred.
+// is preferred, if a second path to it gives no more access.
 Result<NodeMount> mount_for_flag(const FlagPath& flag, const Mounts& named) {
   const PathUse use = use_of(flag.name);
   std::error_code ec;
   const std::string path = fs::weakly_canonical(flag.path, ec);
   for (const NodeMount& mount : named) {
-    if (is_at_or_below(path, mount.source) && (use == PathUse::reads || !mount.read_only))
-      return NodeMount{mount.source, path_on_node(mount.source), mount.read_only};
+    if (!is_at_or_below(path, mount.source) || is_partly_covered(mount, named)) continue;
+    if (use == PathUse::reads || !mount.read_only)
+      return NodeMount{mount.source, path_on_node(mount.source), use == PathUse::reads};
   }
   if (use == PathUse::replaces) {
     return bad_request(

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <set>
 
+#include "nodes/node_config.hpp"
+
 namespace skiff::localcluster {
 namespace {
 
@@ -44,6 +46,25 @@ void omit_server_flags(CopiedSettings& copy, Predicate is_omitted) {
     copy.omitted.push_back(name);
     return true;
   });
+}
+
+// The beginnings, "--NAME=", of the flags in `saved` that name a path of the host which the same
+// flag in `current` does not.
+std::set<std::string> withdrawn_path_flags(const Settings& current, const Settings& saved) {
+  const auto paths_of = [](const Settings& settings) {
+    Result<std::vector<FlagPath>> paths = paths_in_server_flags(settings.server_flags);
+    // No cluster starts with invalid flags.
+    return paths ? std::move(*paths) : std::vector<FlagPath>();
+  };
+  const std::vector<FlagPath> shared = paths_of(current);
+  std::set<std::string> out;
+  for (const FlagPath& flag : paths_of(saved)) {
+    const auto is_same = [&](const FlagPath& f) {
+      return f.name == flag.name && f.path == flag.path;
+    };
+    if (std::ranges::none_of(shared, is_same)) out.insert("--" + flag.name + "=");
+  }
+  return out;
 }
 
 }  // namespace
@@ -120,16 +141,24 @@ std::vector<std::string> protect_host_folders(Settings& settings) {
   return {folders.begin(), folders.end()};
 }
 
+void omit_volume_folders(CopiedSettings& copy) {
+  omit_server_flags(copy, [](const std::string& name) {
+    return name == "--default-local-storage-path" || name == "--local-storage-paths";
+  });
+}
+
 Settings settings_after_reset(Settings current, const Settings& saved) {
-  const auto guards_host = [](const std::string& flag) {
-    return flag.starts_with("--node-pod-security=");
+  std::set<std::string> staying = withdrawn_path_flags(current, saved);
+  const auto stays = [&](const std::string& flag) {
+    return staying.contains(flag.substr(0, flag.find('=') + 1));
   };
-  std::vector<std::string> guards;
-  std::ranges::copy_if(current.server_flags, std::back_inserter(guards), guards_host);
+  const std::vector<std::string> flags = current.server_flags;
+  constexpr const char* kGuard = "--node-pod-security=";
+  if (std::ranges::any_of(flags, [](const std::string& flag) { return flag.starts_with(kGuard); }))
+    staying.insert(kGuard);
   copy_state_settings(saved, current);
-  if (guards.empty()) return current;
-  std::erase_if(current.server_flags, guards_host);
-  current.server_flags.push_back(guards.back());
+  std::erase_if(current.server_flags, stays);
+  std::ranges::copy_if(flags, std::back_inserter(current.server_flags), stays);
   return current;
 }
 

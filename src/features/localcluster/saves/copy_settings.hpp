@@ -22,9 +22,13 @@ CopiedSettings portable_settings(const LocalClusterSettings& original);
 // Makes the shared folders of the host read-only, and returns those that were not.
 std::vector<std::string> protect_host_folders(LocalClusterSettings& settings);
 
+// Leaves out the flags that put new volumes into a folder of the host.
+void omit_volume_folders(CopiedSettings& copy);
+
 // Nodes and server flags are those of the save. How the cluster connects to the host stays, and so
-// does --node-pod-security. A clone of the save starts from these too.
+// do --node-pod-security and a flag that no longer names the save's path of the host. A clone of
+// the save starts from these too.
 LocalClusterSettings settings_after_reset(LocalClusterSettings current,
-                                                   const LocalClusterSettings& saved);
+                                          const LocalClusterSettings& saved);
 
 }  // namespace skiff::localcluster

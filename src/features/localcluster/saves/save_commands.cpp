@@ -324,8 +324,9 @@ Result<void> check_is_new(const LocalCluster& cluster) {
 // Makes `saved` the state of the new cluster `target`.
 Result<void> adapt_to_clone(SavedCluster& saved, const LocalCluster& target, bool from_file,
                             const SaveArguments& a) {
-  const CopiedSettings copy =
+  CopiedSettings copy =
       from_file ? portable_settings(saved.settings) : settings_for_clone(saved.settings);
+  if (!a.allow_host_paths) omit_volume_folders(copy);
   saved.settings = copy.settings;
   if (from_file) {
     saved.settings.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();

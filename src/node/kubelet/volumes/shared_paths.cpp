@@ -62,6 +62,13 @@ Result<void> apply_shared_paths(const SharedPaths& shared, const std::string& da
                                 runtime::Mount& mount) {
   const std::string source = mount.host_path + "/" + mount.sub_path;
   SKIFF_CHECK(check_not_withheld(shared, source));
+  // Unlike / or /usr, this directory has nothing of the node's own.
+  if ((std::filesystem::path(source) / "").lexically_normal() == "/home/") {
+    for (const WithheldPath& withheld : shared.withheld) {
+      if (std::filesystem::path(withheld.path).parent_path() == "/home")
+        SKIFF_CHECK(check_not_withheld(shared, withheld.path));
+    }
+  }
   if (!mount.read_only || shared.writable.empty()) return {};
   const std::string prefix = resolved_prefix(source);
   const bool has_shared_below = std::ranges::any_of(shared.writable, [&](const std::string& point) {
