@@ -6,6 +6,8 @@
 namespace skiff::registry {
 namespace {
 
+constexpr std::size_t kSmallObjectBytes = std::size_t{16} * 1024;
+
 enum class Writer : std::uint8_t {
   client,
   controller,  // a built-in one, whose writes follow from those of clients
@@ -45,10 +47,19 @@ bool only_removes_finalizers(const Plan& plan) {
   return restored == plan.decoded->root();
 }
 
+// Fewer bytes alone do not show that: many small values take more memory than one large one.
+bool frees_memory(const Plan& plan, std::size_t before, std::size_t after) {
+  return plan.decoded && after + kSmallObjectBytes <= before &&
+         plan.document.footprint() <= plan.decoded->root().footprint();
+}
+
 // Whether an update that adds `growth` bytes keeps a workload running, or ends it.
 bool serves_running_work(const Call& call, const Plan& plan, Writer writer, std::size_t growth) {
   constexpr std::size_t kMaxSlackBytes = 64;          // such as from "true" to "false"
   if (plan.content == Content::request) return true;  // it binds a pod that exists already
+  // A pod's status decides whether it gets traffic and has ended, and clients write it too: for
+  // readiness gates, and on virtual nodes.
+  if (call.target.subresource == "status" && call.resource.is("", "pods")) return true;
   // Unlike these, a new spec of the same size can cost the controllers far more than its bytes.
   const bool is_report = call.target.subresource == "status" || call.resource.is_volatile;
   const bool adds_nothing = growth <= kMaxSlackBytes;
@@ -57,10 +68,10 @@ bool serves_running_work(const Call& call, const Plan& plan, Writer writer, std:
 }
 
 bool is_allowed(const Call& call, const Plan& plan, std::size_t bytes, Pressure pressure) {
-  constexpr std::size_t kSmallBytes = std::size_t{16} * 1024, kMaxGrowthBytes = 1024;
+  constexpr std::size_t kMaxGrowthBytes = 1024;
   const std::size_t before = plan.replaces ? plan.replaces->value.size() : 0;
   const std::size_t growth = bytes - std::min(before, bytes);
-  const bool adds_little = bytes <= kSmallBytes || growth <= kMaxGrowthBytes;
+  const bool adds_little = bytes <= kSmallObjectBytes || growth <= kMaxGrowthBytes;
   const Writer writer = writer_of(call.context);
   const std::optional<std::string> ns = served_namespace(call, plan);
   const bool serves_small_namespace =
@@ -72,7 +83,8 @@ bool is_allowed(const Call& call, const Plan& plan, std::size_t bytes, Pressure 
   if (!plan.replaces) return false;
   // Small updates add up, so a large namespace loses them before it has used up the reserve.
   return pressure < Pressure::severe || !call.resource.namespaced || serves_small_namespace ||
-         serves_running_work(call, plan, writer, growth) || only_removes_finalizers(plan);
+         serves_running_work(call, plan, writer, growth) || only_removes_finalizers(plan) ||
+         frees_memory(plan, before, bytes);
 }
 
 }  // namespace

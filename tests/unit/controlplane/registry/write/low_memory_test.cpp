@@ -31,12 +31,17 @@ struct FullServer final : Fixture {
   void fill() {
     memory.emplace([] { return std::size_t{1} << 20U; });
   }
-  // Leaves a fifth of a limit for which a small namespace has at most 8 MiB.
-  void fill_to_high() {
+  // With a limit for which a small namespace has at most 8 MiB, and "default" has more.
+  void fill_to(Pressure level) {
     constexpr std::size_t kLimit = std::size_t{3} << 30U;
+    for (int i = 0; i < 9; ++i) {
+      api::Value map = yaml("metadata: {generateName: large}");
+      map.member("data").set("a", std::string(1'000'000, 'x'));
+      run(client->create(client::resources::kConfigMaps.in("default"), map, {})).value();
+    }
     memory.emplace([] { return kLimit; });
-    MemoryMonitor::set_reserved(MemoryMonitor::available() - kLimit / 5);
-    while (memory_pressure() < Pressure::high) std::this_thread::yield();  // the next sample
+    MemoryMonitor::set_reserved(MemoryMonitor::available() - memory_left_at(level) + kLimit / 32);
+    while (memory_pressure() < level) std::this_thread::yield();  // the next sample
   }
   bool create_as(registry::User user, const client::Ref& ref, const std::string& body) {
     registry::WriteContext context;
@@ -78,6 +83,17 @@ TEST_CASE("low memory: a finalizer can be removed, but nothing can be exchanged 
   CHECK(s.patch(Writer::client, kMap, "metadata: {finalizers: [a.test/b]}"));
   CHECK(s.patch(Writer::client, kMap, "metadata: {finalizers: null}"));
   CHECK(!s.get(kMap));
+}
+
+TEST_CASE("low memory: an object can shrink, but not into many small values") {
+  FullServer s;
+  s.add(kMap, "{metadata: {name: x}, data: {a: " + std::string(100'000, 'x') + "}}");
+  s.fill_to(Pressure::severe);
+  std::string many_keys = "data: {a: null";
+  for (int i = 0; i < 3000; ++i) many_keys += fmt::format(", k{}: ''", i);
+  CHECK(!s.patch(Writer::client, kMap, many_keys + "}"));
+  CHECK(!s.patch(Writer::client, kMap, "data: {a: " + std::string(99'000, 'x') + "}"));
+  CHECK(s.patch(Writer::client, kMap, "data: {a: small}"));
 }
 
 TEST_CASE("low memory: a pod is bound, but not with large annotations") {
@@ -127,12 +143,7 @@ TEST_CASE("low memory: the controller records a Job's progress, and a client ren
 
 TEST_CASE("low memory: a volume can be created if the namespace of its claim is small") {
   FullServer s;
-  for (int i = 0; i < 9; ++i) {
-    api::Value map = yaml("metadata: {generateName: large}");
-    map.member("data").set("a", std::string(1'000'000, 'x'));
-    s.run(s.client->create(client::resources::kConfigMaps.in("default"), map, {})).value();
-  }
-  s.fill_to_high();
+  s.fill_to(Pressure::high);
   const auto provision = [&](const std::string& claim) {
     return s.create_as(registry::master_user("provisioner"), client::resources::kPersistentVolumes,
                        "{metadata: {generateName: v}, spec: {accessModes: [ReadWriteOnce], "
@@ -151,7 +162,7 @@ TEST_CASE("low memory: a volume can be created if the namespace of its claim is 
 
 TEST_CASE("low memory: a node can join, but a client cannot create the same objects") {
   FullServer s;
-  s.fill();
+  s.fill_to(Pressure::critical);
   const client::Ref leases{"coordination.k8s.io", "v1", "leases", "kube-node-lease", "", ""};
   const client::Ref csi_nodes{"storage.k8s.io", "v1", "csinodes", "", "", ""};
   for (const client::Ref& ref : {client::resources::kNodes, leases, csi_nodes}) {
