@@ -61,7 +61,10 @@ std::size_t memory_left_at(Pressure level) { return left_at(level, MemoryMonitor
 std::size_t memory_share(Use use) {
   const MemoryShare& row = row_of(use);
   const bool borrows = row.borrows != row.share && memory_pressure() < Pressure::critical;
-  const std::size_t bytes = MemoryMonitor::limit() / (borrows ? row.borrows : row.share);
+  // What is outside the process does not have to fit into another server's.
+  const std::size_t limit =
+      row.pool == MemoryPool::files ? MemoryMonitor::own_limit() : MemoryMonitor::limit();
+  const std::size_t bytes = limit / (borrows ? row.borrows : row.share);
   if ((bytes >> 20U) >= row.max_mib) return row.max_mib << 20U;
   return std::max(bytes, row.min_mib << 20U);
 }

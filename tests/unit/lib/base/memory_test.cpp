@@ -67,6 +67,12 @@ TEST_CASE("memory: a share has its bounds, and borrows only until the pressure i
     CHECK(memory_share(Use::streams) == 384 * kMiB);
     CHECK(memory_share(Use::list_page) == 32 * kMiB);
   }
+  SECTION("beside a smaller server") {
+    const MemoryMonitor monitor([] { return 3072 * kMiB; });
+    MemoryMonitor::set_peer_limit(1024 * kMiB);
+    CHECK(memory_share(Use::events) == 128 * kMiB);
+    CHECK(memory_share(Use::pod_files) == 768 * kMiB);
+  }
   SECTION("with none available") {
     const std::vector<char> used(16 * kMiB, 1);
     const MemoryMonitor monitor([&] { return used.size() / 2; });
