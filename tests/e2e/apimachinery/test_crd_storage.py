@@ -10,6 +10,8 @@ from manifests import manifest, owned_by
 from nodes import Server
 from widgets import Widgets, conversion_webhook
 
+MIGRATED = b"/skiff/migrations/stored-versions"
+
 
 @pytest.fixture(scope="module")
 def server(hook):
@@ -44,7 +46,10 @@ def test_the_objects_of_0_1_0_are_listed_in_stored_versions_until_they_are_migra
     w = Widgets(server.api, "example.com")
     wait_for("v1", lambda: w.stored_versions() == ["v1", "v2"])
     assert w.spec("v2")["replicas"] == 3
+    wait_for("the record", lambda: any(MIGRATED in file.read_bytes() for file in server.data.glob("state.db*")))
     server.api.patch("crd", w.crd, {"status": {"storedVersions": ["v2"]}}, subresource="status")
+    w = Widgets(server.restart().api, "example.com")
+    assert w.spec("v2")["replicas"] == 3 and w.stored_versions() == ["v2"], "the migration runs once"
     with pytest.raises(ApiError, match="422.*storedVersions"):
         w.define(versions=["v2"])
     migrate(w)

@@ -1,15 +1,18 @@
-// Completes status.storedVersions of CRDs for the objects that 0.1.0 has stored.
+// The only migration of the cluster's state: completes status.storedVersions of CRDs for the
+// objects that 0.1.0 has stored. A key in the store records that it is done.
 #include "bootstrap/bootstrap.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/storage/store/transaction.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry {
 namespace {
 
-Task<Result<void>> record_versions_of(Core* core, api::ResourcePtr storage) {
-  co_await core->store.page_in(keys::range(*storage, ""), 0, store::Detail::summary);
-  SKIFF_CO_TRY(auto used, crds::versions_in_use(*core, storage->group, storage->plural));
+constexpr const char* kStoredVersionsMigrated = "/skiff/migrations/stored-versions";
+
+Task<Result<void>> record_versions_of(Core* core, api::ResourcePtr storage,
+                                      std::set<std::string> used) {
   used.erase(std::string(storage->version));
   const ItemPtr item = used.empty() ? nullptr : core->catalog.definition_of(*storage);
   if (!item) co_return Result<void>();
@@ -30,14 +33,23 @@ Task<Result<void>> record_versions_of(Core* core, api::ResourcePtr storage) {
 
 Task<Result<void>> record_all_versions(Core* core) {
   SKIFF_CO_CHECK(co_await core->barrier.wait());
+  if (core->store.get(kStoredVersionsMigrated)) co_return Result<void>();
   Result<void> result;
+  bool has_objects = false;
   for (const api::ResourcePtr& storage : storage_resources(core->catalog)) {
     if (!storage->custom || storage->custom->versions.size() < 2) continue;
-    const Result<void> recorded = co_await record_versions_of(core, storage);
+    co_await core->store.page_in(keys::range(*storage, ""), 0, store::Detail::summary);
+    SKIFF_CO_TRY(auto used, crds::versions_in_use(*core, storage->group, storage->plural));
+    has_objects = has_objects || !used.empty();
+    const Result<void> recorded = co_await record_versions_of(core, storage, std::move(used));
     if (!recorded) result = recorded;
     co_await yield();
   }
-  co_return result;
+  if (!result || !has_objects) co_return result;  // a start with nothing to migrate writes nothing
+  const auto marked =
+      co_await core->store.commit_one({.key = kStoredVersionsMigrated, .value = "1", .expect = 0});
+  if (marked || store::is_rejection(marked.error())) co_return result;  // another server was first
+  co_return marked.error();
 }
 
 }  // namespace

@@ -57,8 +57,8 @@ Result<void> on_create(Call&, Value& doc) {
   return {};
 }
 
-// With a conversion webhook, a server of 0.1.0 stores any version, also during a rolling upgrade.
-// Validation rejects the removal of a version that is added here.
+// 0.1.0 may have left objects in a version that the CRD no longer had, so that the migration could
+// not list it. Validation rejects the removal of a version that is added here.
 Result<void> on_update(Call& call, Value& doc, const Value& old) {
   SKIFF_CHECK(on_create(call, doc));
   const Definition before(old);

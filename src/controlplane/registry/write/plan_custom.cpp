@@ -53,7 +53,7 @@ Result<void> to_storage(const Target& target, Plan& plan) {
     SKIFF_TRY(Value doc, plan.custom.conversions.convert(storage, object->root()));
     if (const auto pruned = api::decode(*storage->type, doc, nullptr); !pruned)
       return errors::internal("invalid converted object: " + pruned.error().message);
-    // Readers, also those of 0.1.0, expect the defaults in an object that is newer than its CRD.
+    // Readers expect the defaults in an object that is newer than its CRD.
     api::apply_defaults(*storage, doc);
     if (!old || doc != old->root() || object->managed_fields() != old->managed_fields())
       op = put_op(*storage, plan.op->key, doc, object->managed_fields(), plan.op->expect);
