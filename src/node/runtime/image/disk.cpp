@@ -142,14 +142,33 @@ Result<ImageIndex> ImageDisk::open(const DamageReporter& report) const {
     return true;
   });
   if (lost != 0 && !cache_) (void)write_index(index.encode());  // or the next start repeats this
-  if (!index.records_owners) flag_lost_owners(index);
+  migrate(index);
   return index;
+}
+
+// All migrations of the store. The index records that they have run.
+void ImageDisk::migrate(ImageIndex& index) const {
+  if (index.records_owners && index.records_origins) return;
+  if (!std::exchange(index.records_owners, true)) flag_lost_owners(index);
+  if (!std::exchange(index.records_origins, true)) find_host_origins(index);
+  if (const auto written = write_index(index.encode()); !written) {
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
+  }
+}
+
+// Version 0.2.0 noted in the cache which images it had copied from the host by itself.
+void ImageDisk::find_host_origins(ImageIndex& index) const {
+  for (auto& [id, record] : index.images) {
+    if (!cache_ || !cache_->recall("an engine supplied " + id)) continue;
+    for (auto& [tag, origin] : record.origins) {
+      if (origin == TagOrigin::loaded) origin = TagOrigin::host;
+    }
+  }
 }
 
 // Nearly every image with a user other than root has a file of that user. If none is left, only
 // the registry can tell whether there was one.
 void ImageDisk::flag_lost_owners(ImageIndex& index) const {
-  index.records_owners = true;
   const auto map = own_uid_map();
   const bool is_rootless = map.size() >= 3 && map[2] != "4294967295";
   if (!is_rootless || cache_) return;
@@ -164,9 +183,6 @@ void ImageDisk::flag_lost_owners(ImageIndex& index) const {
   for (auto& [id, image] : index.images) {
     image.lost_owners =
         std::ranges::any_of(image.layers, std::bind_front(&ImageDisk::has_lost_owners, this));
-  }
-  if (const auto written = write_index(index.encode()); !written) {
-    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
   }
 }
 

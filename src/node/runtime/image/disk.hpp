@@ -54,8 +54,8 @@ class ImageDisk {
 
   // Makes the directories and reads index.json. If that is missing or damaged, restores it from
   // its copy and from the layers and configurations on disk. Drops the images whose layers are
-  // missing, so that they are pulled again, and flags those to which 0.1.0 may have given wrong
-  // owners. Logs each repair.
+  // missing, so that they are pulled again, and migrates the index of an earlier release. Logs
+  // each repair.
   Result<ImageIndex> open(const DamageReporter& report = {}) const;
   // Replaces index.json and its copy durably.
   Result<void> write_index(const std::string& encoded) const;
@@ -130,7 +130,9 @@ class ImageDisk {
   Result<void> commit_layer(const std::string& staging, const NewLayer& layer) const;
   Result<ImageIndex> read_index(const DamageReporter& report) const;
   void adopt_unlisted(ImageIndex& index) const;
+  void migrate(ImageIndex& index) const;
   void flag_lost_owners(ImageIndex& index) const;
+  void find_host_origins(ImageIndex& index) const;
 
   std::string root_;
   bool confined_ = true;

@@ -57,24 +57,6 @@ Task<Result<Keyring>> ImageStore::State::host_logins(ImageReference ref) {
   co_return out;
 }
 
-// Version 0.2 kept in the cache which images it had copied from the host by itself.
-Task<void> ImageStore::State::migrate_origins() {
-  if (std::exchange(index.records_origins, true) || !disk.cache()) co_return;
-  auto migrate = [target = disk, edited = index]() mutable {
-    for (auto& [id, record] : edited.images) {
-      if (!target.cache()->recall("an engine supplied " + id)) continue;
-      for (auto& [tag, origin] : record.origins) {
-        if (origin == TagOrigin::loaded) origin = TagOrigin::host;
-      }
-    }
-    return edited;
-  };
-  index = co_await env.blocking->run(std::move(migrate));
-  const auto written = co_await update_index([](ImageIndex&) { return Result<void>(); });
-  if (!written)
-    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
-}
-
 Task<void> ImageStore::State::refresh_shared() {
   if (local_node.shared_store.empty()) co_return;
   auto fresh =

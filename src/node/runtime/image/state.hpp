@@ -116,8 +116,6 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<void> remove_unused_layers();
   Image to_image(const ImageRecord& record, bool is_shared = false) const;
   Task<void> refresh_shared();
-  // Completes an index that lacks `records_origins`.
-  Task<void> migrate_origins();
   // On a node of a local cluster, the user's logins for the registry of `ref`.
   Task<Result<Keyring>> host_logins(ImageReference ref);
   Task<Result<Image>> builtin_image(std::string tag);

@@ -325,7 +325,6 @@ Task<Result<void>> ImageStore::open() {
   }
   state->index = std::move(found.index);
   state->opened = true;
-  co_await state->migrate_origins();
   if (!found.orphans.empty()) {
     state->group.spawn("image sweep", state->remove_trees(std::move(found.orphans)));
   }

@@ -6,6 +6,7 @@
 #include <fstream>
 
 #include "image/digest.hpp"
+#include "image/disk.hpp"
 #include "image/index.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "store_fixture.hpp"
@@ -227,6 +228,26 @@ TEST_CASE("the built-in image has one file and is created on demand") {
   CHECK(loop.run(store->pull("skiff/demo")).has_value());  // imagePullPolicy Always
   CHECK(loop.run(store->remove("skiff/demo")).error().code == Code::conflict);
   CHECK(loop.run(store->list())->size() == 1);
+}
+
+TEST_CASE("the index of 0.2.0 learns once which images came from the host") {
+  Scratch dir;
+  const std::string id = "sha256:" + std::string(64, 'a');
+  const ImageDisk disk(dir.path / "images", false, dir.path / "cache");
+  const UniqueFd hold = disk.cache()->hold().value();
+  const auto origin = [&] { return disk.open().value().images.at(id).origins.at("kept:1"); };
+  const auto write_old_index = [&] {
+    fs::create_directories(dir.path / "images");
+    std::ofstream(dir.path / "images/index.json")
+        << R"({"version":1,"layers":{},"recordsOwners":true,"images":[{"id":")" << id
+        << R"(","tags":["kept:1"],"digests":[],"layers":[],"config":{}}]})";
+  };
+  write_old_index();
+  CHECK(origin() == TagOrigin::loaded);
+  disk.cache()->remember("an engine supplied " + id, "");
+  CHECK(origin() == TagOrigin::loaded);
+  write_old_index();
+  CHECK(origin() == TagOrigin::host);
 }
 
 }  // namespace store_test
