@@ -444,6 +444,12 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   skiff_message& m = message->fields;
   if (!admit_in_doubt(m)) return answer_if_inquiry(header.from, m);
   if (m.type == SKIFF_APPEND && !admit_append(*message)) return;
+  // The core takes over leadership only if both logs end alike. An idle leader never replaces the
+  // further entries that an earlier leader has left here, and they are no reason to refuse.
+  if (m.type == SKIFF_TIMEOUT_NOW && position_of(m.index).term == m.log_term) {
+    m.index = entries_.last();
+    m.log_term = position_of(m.index).term;
+  }
   m.peer = header.from;
   m.address = header.address.c_str();
   std::vector<skiff_entry> entries;
