@@ -87,7 +87,7 @@ def test_p521_with_tls_1_2(admin):
     assert is_trusted(admin, serving, pem(serving), version=ssl.TLSVersion.TLSv1_2)
 
 
-@pytest.mark.parametrize("usage, status", [("anyExtendedKeyUsage", 200), ("serverAuth", 401)])
+@pytest.mark.parametrize("usage, status", [("clientAuth", 200), ("anyExtendedKeyUsage", 401), ("serverAuth", 401)])
 def test_skiff_applies_the_rules_to_clients(api_server, usage, status):
     client = certificate("/O=system:masters/CN=me", f"extendedKeyUsage={usage}", issuer=api_server.data / "pki/ca")
     assert api_server.api.as_user(**key_pair(client)).request("GET", "/api/v1/secrets").status == status
