@@ -227,12 +227,13 @@ def test_a_file_of_kind_removes_nothing_by_omission():
 def test_a_cluster_file_uncovers_nothing_by_omission():
     user = LocalUser(UID)
     key = user.write(".ssh/key", "canary\n")
-    (user.home / "empty").mkdir()
-    user.skiff(f"up --share-home ro --mounts empty:{key.parent},empty:/srv/empty")
+    user.write("other/file", "shared\n")
+    user.skiff(f"up --share-home ro --mounts other:{key.parent},other:/srv/other")
+    assert on_node(user, "cat /srv/other/file") == "shared\n"
     user.skiff("stop")
     user.write("skiff.yaml", "share-home: ro")
     user.skiff("up -f skiff.yaml")
-    assert "No such file" in on_node(user, f"cat {key}") and "No such file" in on_node(user, "ls /srv/empty")
+    assert "No such file" in on_node(user, f"cat {key}") and "No such file" in on_node(user, "cat /srv/other/file")
 
 
 @pytest.mark.full
