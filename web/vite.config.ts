@@ -6,7 +6,6 @@ const backend = "http://127.0.0.1:8899";
 const paths = ["/page", "/api", "/apis", "/openapi", "/skiff", "/version", "/metrics", "/readyz"];
 
 export default defineConfig({
-  esbuild: { jsx: "automatic", jsxImportSource: "preact", legalComments: "none" },
   build: {
     target: "es2022",
     modulePreload: { polyfill: false },

@@ -1,6 +1,6 @@
 // Links to an Ingress, Gateway, Service or pod, and port forwards for ports that the host cannot reach.
 import { useSignal } from "@preact/signals";
-import type { JSX } from "preact";
+import type { JSX, TargetedSubmitEvent } from "preact";
 import { useEffect } from "preact/hooks";
 import { callDashboard, getJson } from "./api";
 import { Panel } from "./components";
@@ -59,7 +59,7 @@ export function Access({ doc }: { doc: Doc }): JSX.Element | null {
       </div>
     );
   };
-  const submit = (e: JSX.TargetedSubmitEvent<HTMLFormElement>) => {
+  const submit = (e: TargetedSubmitEvent<HTMLFormElement>) => {
     e.preventDefault();
     void call("forward", { ...target, port: Number(new FormData(e.currentTarget).get("port")) });
     e.currentTarget.reset();

@@ -33,7 +33,7 @@ def install(web):
     for _ in range(TRIES):
         try:
             done = subprocess.run(
-                ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--fetch-timeout=20000"],
+                ["npm", "ci", "--ignore-scripts", "--engine-strict", "--prefer-offline", "--fetch-timeout=20000"],
                 cwd=web,
                 capture_output=True,
                 text=True,
