@@ -13,7 +13,7 @@ import tools
 from common import ROOT, run, text_of
 
 SOURCES = ROOT / "tests/e2e/apimachinery/clients"
-ANSIBLE = "ansible==12.3.0"  # has kubernetes.core 6.2
+ANSIBLE = "ansible==15.1.0"  # has kubernetes.core 6.6
 # Optimizing Kubernetes' generated code takes far longer than the tests run it.
 FAST_GO_BUILD = ["-gcflags=k8s.io/...=-N -l -dwarf=false", "-ldflags=-w"]
 
@@ -67,6 +67,8 @@ def python():
 
 def ansible():
     """Returns the directory of an environment with ansible-core, and with kubernetes.core in `collections`."""
+    if sys.version_info < (3, 13):
+        pytest.skip("needs Python 3.13")
 
     def add_collection(home):
         # Installing all of this package's collections would take minutes.
