@@ -1,14 +1,14 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 
 # Unless the user chose a compiler, prefer the one that builds releases. Otherwise CMake takes the system's default.
 function(skiff_is_current_clang result program)
   execute_process(COMMAND ${program} -dumpversion OUTPUT_VARIABLE version OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
-  if(NOT version VERSION_GREATER_EQUAL 19)
+  if(NOT version VERSION_GREATER_EQUAL 22)
     set(${result} FALSE PARENT_SCOPE)
   endif()
 endfunction()
 if(NOT CMAKE_CXX_COMPILER AND NOT DEFINED ENV{CXX} AND NOT CMAKE_TOOLCHAIN_FILE)
-  find_program(clang NAMES clang++-19 clang++ VALIDATOR skiff_is_current_clang NO_CACHE)
+  find_program(clang NAMES clang++-22 clang++ VALIDATOR skiff_is_current_clang NO_CACHE)
   if(clang)
     set(ENV{CXX} ${clang})
   endif()
@@ -29,10 +29,13 @@ if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Release or Debug" FORCE)
 endif()
 
-set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_C_STANDARD_REQUIRED ON)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
+set(Python3_FIND_UNVERSIONED_NAMES FIRST)  # python3 stays when its version changes
 
 include(cmake/dependencies.cmake)
 include(cmake/sanitizers.cmake)

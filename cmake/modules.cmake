@@ -6,11 +6,11 @@
 # folders that need a translation unit of their own. See docs/decisions/0023-layout-and-build-time.md.
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 
-# Clang's default thresholds, 225 and 325, inline much more than GCC does, which costs compile time and code. Unlike -Os,
-# -O1 can use the precompiled headers of -O2.
+# Clang's default thresholds, 225 and 325, inline much more than GCC does, which costs compile time and code. The precompiled
+# headers of -O2 are valid for -O1 too, but Clang compares the levels.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND (CMAKE_BUILD_TYPE STREQUAL "Release" OR SKIFF_SANITIZER))
   set(SKIFF_HOT_OPTIONS -mllvm=-inline-threshold=75 -mllvm=-inlinehint-threshold=150)
-  set(SKIFF_COLD_OPTIONS -O1 -mllvm=-inline-threshold=15 -mllvm=-inlinehint-threshold=15)
+  set(SKIFF_COLD_OPTIONS -O1 -Xclang=-fno-validate-pch -mllvm=-inline-threshold=15 -mllvm=-inlinehint-threshold=15)
 endif()
 if(SKIFF_SANITIZER STREQUAL "address")
   # Optimizing UBSan's checks takes longer than it saves in the tests. The precompiled headers differ only in __OPTIMIZE__.

@@ -6,7 +6,6 @@ elseif(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   message(FATAL_ERROR "SKIFF_SANITIZER needs Clang")
 endif()
 
-# Clang 19 does not define the macros by which sources and libraries recognize a sanitizer.
 if(SKIFF_SANITIZER MATCHES "^(address|fuzzer)$")
   # With recovery compiled in, halt_on_error decides at run time whether a report ends the process.
   add_compile_options(-fsanitize=address,undefined -fsanitize-recover=address -fno-omit-frame-pointer)
@@ -15,12 +14,10 @@ if(SKIFF_SANITIZER MATCHES "^(address|fuzzer)$")
     cmake_path(RELATIVE_PATH ignorelist BASE_DIRECTORY ${CMAKE_BINARY_DIR})
   endif()
   add_compile_options(-fsanitize-ignorelist=${ignorelist})
-  add_compile_definitions(__SANITIZE_ADDRESS__)
   # As a PIE, each process would first apply millions of relocations for UBSan's source locations.
   add_link_options(-fsanitize=address,undefined -no-pie)
 elseif(SKIFF_SANITIZER STREQUAL "thread")
   add_compile_options(-fsanitize=thread)
-  add_compile_definitions(__SANITIZE_THREAD__)
   add_link_options(-fsanitize=thread)
 else()
   message(FATAL_ERROR "SKIFF_SANITIZER must be address, fuzzer or thread")

@@ -94,7 +94,7 @@ def main():
         build(GENERATE)
         run_workloads()
         # A sparse profile omits the functions that never ran, so that they are still optimized for speed.
-        run("llvm-profdata-19", "merge", "--sparse", "-o", MERGED, RECORDINGS)
+        run("llvm-profdata-22", "merge", "--sparse", "-o", MERGED, RECORDINGS)
     print("Building with the profile.", flush=True)
     build(USE)
     run("objcopy", "--only-keep-debug", BINARY, f"{BINARY}.debug")

@@ -8,6 +8,7 @@ import sys
 
 import containers
 import packages
+import toolchain
 from commands import Failure, call, locked, main, output, run, say
 
 BYTES_PER_JOB = 1_800_000 * 1024
@@ -30,11 +31,12 @@ def jobs() -> int:
 
 def libraries(preset: str, *options: str) -> str:
     sysroot = ["--sysroot", f"{folder_of(preset)}/sysroot"] if preset in SYSROOTS else []
-    return output(sys.executable, "packaging/libraries.py", "clang++-19", *options, *sysroot)
+    return output(sys.executable, "packaging/libraries.py", "clang++-22", *options, *sysroot)
 
 
 def install_tools(preset: str) -> None:
     packages.install("build")
+    toolchain.install("build")
     if preset in INSTRUMENTED:
         packages.install("instrument")
     if preset in SYSROOTS:

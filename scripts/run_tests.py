@@ -8,6 +8,7 @@ import subprocess
 
 import build
 import packages
+import toolchain
 from commands import call, main, run, say
 
 PYTEST_USAGE_ERROR = 4
@@ -36,6 +37,7 @@ def install_packages(*kinds: str) -> None:
         packages.install(*kinds)
     elif not packages.try_to_install(*kinds):
         say("continuing without these packages; the tests that need them will fail")
+    toolchain.install(*kinds)
 
 
 def run_tests(preset: str, pattern: str, *options: str) -> None:
@@ -46,7 +48,7 @@ def run_tests(preset: str, pattern: str, *options: str) -> None:
     elif not os.environ.get("SKIFF"):
         build.on_host(preset, "skiff", *(["test_apiserver"] if preset == "release" else []))  # for e2e.protobuf_files
     environment = os.environ | {"SKIFF_BUILD": str(build.folder_of(preset))}
-    pytest = "/usr/bin/python3", "-m", "pytest", "tests", "--quiet", f"--match={selection.pattern}"
+    pytest = toolchain.HOME / "bin/python3", "-m", "pytest", "tests", "--quiet", f"--match={selection.pattern}"
     if selection.workers:
         # Otherwise each worker would compile the test modules. The run itself reports all other errors.
         done = call(*pytest, *options, "-n", "0", "--collect-only", env=environment, stdout=subprocess.DEVNULL)

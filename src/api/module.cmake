@@ -20,11 +20,11 @@ endforeach()
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)
 if(CMAKE_CROSSCOMPILING)
   # When cross-compiling, the schema compiler must be built for the host.
-  find_program(SKIFF_HOST_CXX NAMES clang++-19 c++ REQUIRED)
+  find_program(SKIFF_HOST_CXX NAMES clang++-22 c++ REQUIRED)
   set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
   list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)
   add_custom_command(OUTPUT ${schema_compiler}
-    COMMAND ${SKIFF_HOST_CXX} -std=c++20 -O1 -o ${schema_compiler} ${schema_compiler_sources}
+    COMMAND ${SKIFF_HOST_CXX} -std=c++23 -O1 -o ${schema_compiler} ${schema_compiler_sources}
     DEPENDS ${schema_compiler_sources} ${CMAKE_SOURCE_DIR}/src/api/tool/schema_compiler.hpp
     COMMENT "Building the schema compiler for this machine")
 else()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A whole server, measured from outside: size, starts, time to Ready, memory, idle CPU and writes, durable creates."""
 import os
 import pathlib

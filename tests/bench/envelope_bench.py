@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench envelope: runs the largest cluster that Kubernetes supports, 5,000 nodes and 150,000 pods, on a complete
 `skiff server` with its durable store. The nodes are simulated.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench growth pairs|fields [REGEX]: runs inputs at sizes n and 4n, and prints those whose CPU time, memory, inodes,
 watches or writes grow faster than their size. Fails if one does, unless Kubernetes asks for a result of that size.
 

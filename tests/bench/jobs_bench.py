@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench jobs: what Jobs cost a small server.
 
 memory: runs Jobs without a TTL on a server in a memory cgroup, and then restarts it. The nodes are simulated, unless --real.

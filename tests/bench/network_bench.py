@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Network benchmarks: pods against a bare veth, Ingress against haproxy, DNS against dnsmasq. The
 clients share CPUs with the system under test."""
 import json

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs the same pods and requests on a single-node cluster of skiff and of upstream Kubernetes, and prints a Markdown table.
 The two take turns before each row of CPU time, because the speed of a shared machine changes within minutes.
 SKIFF selects the skiff binary (default: build/skiff). Memory is the PSS of all processes except the workload's; CPU time

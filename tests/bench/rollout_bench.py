@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench rollout: how long cluster DNS, a server's kubelet, and the API for a kubelet take to answer, when the server is
 idle and during a rolling update on simulated nodes."""
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench small_vm MIB: checks that skiff serves 20 pods through a Service in a virtual machine with that much memory.
 
 The machine has Debian's kernel, BusyBox, an ext4 disk, and no swap or network. skiff runs with its default settings."""

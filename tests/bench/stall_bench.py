@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev bench stalls [--every-kind] [REGEX]: inflates every field of the API whose name matches, such as Pod.spec.tolerations,
 and prints the longest stalls. Fails if the server exits, hangs or logs an exception.
 

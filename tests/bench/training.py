@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A workload for the release's profile that no published figure comes from: the life of objects of several kinds, by a service
 account with a role, over HTTP/2, in each encoding, while watches are open. Any failed request ends the run."""
 import json

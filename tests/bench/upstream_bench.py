@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Puts the same load on skiff and on kube-apiserver, kube-scheduler and etcd, one after the other, and prints the results
 as Markdown tables. SKIFF selects the skiff binary (default: build/skiff). Any failed request ends the run."""
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Benchmarks watches over HTTPS: the cost of idle ones, and fan-out of one write to a thousand."""
 import time
 

@@ -21,9 +21,9 @@ def module_of(path):
 def line_counts(build):
     """Returns {file: {line: executions}}, summed over all test programs and template instantiations."""
     profile = build / "tests.profdata"
-    subprocess.run(["llvm-profdata-19", "merge", "--sparse", "-o", profile, build / "profiles"], check=True)
+    subprocess.run(["llvm-profdata-22", "merge", "--sparse", "-o", profile, build / "profiles"], check=True)
     programs = [f"--object={path}" for pattern in PROGRAMS for path in build.glob(pattern)]
-    command = ["llvm-cov-19", "export", "--format=lcov", "--skip-functions", f"--instr-profile={profile}", *programs]
+    command = ["llvm-cov-22", "export", "--format=lcov", "--skip-functions", f"--instr-profile={profile}", *programs]
     counts = {}
     for record in subprocess.check_output(command, text=True).split("end_of_record")[:-1]:
         path = (build / re.search(r"^SF:(.*)", record, re.M)[1]).resolve()

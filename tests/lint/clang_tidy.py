@@ -14,7 +14,7 @@ from typing import Iterator, NamedTuple
 
 from linters import ROOT, findings
 
-PROGRAM = "clang-tidy-19"
+PROGRAM = "clang-tidy-22"
 
 
 class Unit(NamedTuple):

@@ -46,7 +46,7 @@ def test_tests_need_no_annotations(tmp_path):
 
 def test_clang_tidy_checks_only_the_named_files_and_notices_a_change(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    command = "clang++-19 -std=c++20 -o old.o -c old.cpp"
+    command = "clang++-22 -std=c++23 -o old.o -c old.cpp"
     entry = {"directory": str(tmp_path), "command": command, "file": str(tmp_path / "old.cpp")}
     files = {
         "old.cpp": '#include "new.hpp"\nvoid old(A a) { A b(std::move(a)); a.f(); }\n',

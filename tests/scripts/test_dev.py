@@ -13,8 +13,9 @@ from common import ROOT, run, text_of, wait_for
 def checkout(tmp_path):
     shutil.copy(ROOT / "dev", tmp_path)
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
-    for name in "bin", "third_party":
+    for name in "bin", "tests", "third_party":
         (tmp_path / name).mkdir()
+    (tmp_path / "tests/requirements.txt").touch()
     return tmp_path
 
 
@@ -48,8 +49,24 @@ def test_only_missing_and_outdated_packages_are_installed(checkout):
     stand_in(checkout, "dpkg-query", r"printf 'ii  present 1\nrc  removed 1\nii  catch2 2.13\n'")
     stand_in(checkout, "apt-get")
     stand_in(checkout, "sudo", 'exec "$@"')
+    stand_in(checkout, "cmake", "echo cmake version 4.10.0")
+    stand_in(checkout, "node", "echo v26.0.0")
     run(checkout / "dev", "install", env={"PATH": f"{checkout}/bin:/usr/bin:/bin"})
-    assert text_of(checkout / "calls").endswith(" --no-remove removed absent catch2\n")
+    assert " --no-remove removed absent catch2\n" in text_of(checkout / "calls")
+    assert not {"cmake", "node"} & set(os.listdir(checkout / "build/tools/env/bin"))
+
+
+@pytest.mark.full
+def test_an_old_cmake_and_node_are_replaced_for_the_checkout_only(checkout):
+    (checkout / "third_party/packages.txt").touch()
+    stand_in(checkout, "cmake", "echo cmake version 3.25.1")
+    stand_in(checkout, "node", f'[ "$1" = --version ] && echo v18.20.4 || exec {shutil.which("node")} "$@"')
+    env = os.environ | {"PATH": f"{checkout}/bin:{os.environ['PATH']}"}
+    assert "installing CMake" in run(checkout / "dev", "install", env=env, timeout=None).stderr
+    programs = checkout / "build/tools/env/bin"
+    assert run(programs / "cmake", "--version").stdout.startswith("cmake version 4.4.")
+    assert run(programs / "node", "--version").stdout.startswith("v26.")
+    assert run(checkout / "dev", "install", env=env).stderr == ""
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP], ids=lambda number: number.name)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs real containers on a server and an agent, with churn and broken workloads, and then empties the cluster.
 Fails if a node exits, hangs or spins, if a deletion does not finish, or if descriptors, mounts, cgroups, links,
 shims or pod directories leak. Writes samples.tsv, plot.svg and report.txt while it runs, and the logs at the end."""

@@ -7,7 +7,7 @@ add_test(NAME tidy.packages COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE
 set_tests_properties(tidy.packages PROPERTIES LABELS tidy)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_test(NAME tidy.lifetimes WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR} COMMAND_EXPAND_LISTS
-    COMMAND ${CMAKE_CXX_COMPILER} -std=c++20 -fsyntax-only -Xclang -verify -Xclang -verify-ignore-unexpected=note
+    COMMAND ${CMAKE_CXX_COMPILER} -std=c++23 -fsyntax-only -Xclang -verify -Xclang -verify-ignore-unexpected=note
       "-I$<JOIN:$<TARGET_PROPERTY:skiff_api,INCLUDE_DIRECTORIES>,;-I>" -include task_lifetimes.hpp lifetimes.cpp)
   set_tests_properties(tidy.lifetimes PROPERTIES LABELS tidy)
 endif()

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Moves custom objects with two versions from 0.1.0 to this build.
 
     custom_versions.py BINARY_OF_0_1_0 [ARCHIVE]

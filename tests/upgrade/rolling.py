@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Makes a cluster with OLD_BINARY, moves it to this build, back, and forward again, and then finalizes the upgrade. Clients
 write and watch meanwhile, and their history must be linearizable. After each move, Secrets, volumes, images and custom
 resources must be usable, and all objects unchanged. Needs root."""

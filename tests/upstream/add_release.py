@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Adds a release of Kubernetes to the schema, the table of feature gates and version.hpp, and lists what needs a person.
 
 It takes names, types, protobuf numbers and merge markers, but no descriptions. Earlier releases stay as they are.

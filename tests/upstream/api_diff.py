@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Lists how skiff's resources, fields, default roles and feature gates differ from an upstream release.
 
 Starts build/skiff in a network namespace of its own. Lines start with "-" for what only upstream has, "+" for what only

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Has the client-go of the newest release read and write one object of each of its resources, in JSON and protobuf."""
 import base64
 import json

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs upstream's kube-controller-manager, kubelet and kube-proxy with skiff, as docs/guides/upstream-components.md says.
 
     components.py DIR        DIR has the three programs (conda-forge: kubernetes-server, kubernetes-node)

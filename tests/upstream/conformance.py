@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs Kubernetes' end-to-end suite on a server and an agent of build/skiff or $SKIFF, and prints a table of the results.
 
 Needs root. The nodes run in namespaces without a route. They pull the test images through a proxy, or from the archives of

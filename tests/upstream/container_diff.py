@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Records what the containers of random pods see under a real kubelet, containerd and runc.
 
     container_diff.py RECORDING FIRST-SEED COUNT
@@ -40,7 +40,7 @@ def start_node(scratch):
 
 
 def run_in_vm(file, first, count):
-    program = ["env", f"PATH={PATH}", "GOGC=400", "/usr/bin/python3", __file__, "/scratch/recording", first, count]
+    program = ["env", f"PATH={PATH}", "GOGC=400", sys.executable, __file__, "/scratch/recording", first, count]
     copy = ["sh", "-c", f"(stty raw <&1; cat /scratch/recording) > {vm.RESULT_PORT}"]
     return vm.run([program, copy], result=file)
 

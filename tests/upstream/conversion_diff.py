@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Sends the same random writes of custom objects with two versions to kube-apiserver and to skiff.
 
 Each seed is one object's sequence of writes by three managers, with a controller-runtime conversion webhook or with the

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Compares how kube-apiserver and skiff treat other people's CRDs.
 
 `record` installs the CRDs of a folder in kube-apiserver, without their conversion webhooks, sends generated creates,

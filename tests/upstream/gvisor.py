@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs a pod in gVisor through containerd, as a RuntimeClass. Run it as root: tests/upstream/gvisor.py
 
 runsc is Debian's. That package lacks containerd-shim-runsc-v1, so the first run builds it, which takes two minutes."""

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs an operator on the Java Operator SDK (clients/java/operator-sdk) as a pod, with its ServiceAccount's token. The pod
 mounts this machine's Java runtime."""
 import pathlib

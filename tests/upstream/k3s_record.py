@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Records the datastores that e2e.migrate imports, in tests/e2e/lib/k3s_recordings.
 
 usage: k3s_record.py DIR [kine|etcd|beta]    DIR holds kube-apiserver, kube-controller-manager, etcd, etcdctl and kine

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Joins `skiff agent --kubeconfig` to upstream's control plane, as docs/guides/upstream-components.md says.
 
     kubeadm_node.py DIR      DIR has the programs of conda-forge's kubernetes-server, kubernetes-node, etcd and coredns
@@ -233,7 +233,7 @@ def pods_change_and_end():
 
 def a_csi_volume_is_attached_and_expanded():
     # `ip netns exec` gave the agent a mount namespace of its own.
-    driver = "/usr/bin/python3", ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet", DRIVER
+    driver = sys.executable, ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet", DRIVER
     start("nsenter", "--mount", "--target", str(b.process.pid), *driver, HOME / "disks")
     wait_until("jsonpath={.spec.drivers[0].name}=" + DRIVER, "csinode/b")
     common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "growing"}, {"storage": "1Gi"}

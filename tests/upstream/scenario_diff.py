@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Compares the controllers, the scheduler and the lifecycle of pods with upstream's, in random scenarios.
 
     scenario_diff.py record FILE FIRST-SEED COUNT [FAMILY...] --upstream DIR

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Sends the same damaged documents to two Kubernetes API servers and reports where the answers differ.
 
     write_diff.py REFERENCE.kubeconfig SUBJECT.kubeconfig SEED COUNT FOLDER... [--kinds REGEX] [--log FILE]

@@ -52,7 +52,7 @@ def test_dev_builds_in_a_container_where_apt_lacks_the_packages(checkout):
         (checkout / "bin" / name).chmod(0o755)
     env = {"PATH": f"{checkout}/bin:/usr/bin:/bin", "APT_CONFIG": str(checkout / "apt.conf")}
     done = run(checkout / "dev", "build", env=env)
-    assert re.search("building in a Debian container, because apt lacks clang-19 .*libraft-dev", done.stderr)
+    assert re.search("building in a Debian container, because apt lacks clang-22 .*libraft-dev", done.stderr)
     assert text_of(checkout / "calls").endswith(" dev build\n") and (checkout / "build/skiff").exists()
 
 

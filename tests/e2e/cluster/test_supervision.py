@@ -179,7 +179,7 @@ def wait_for_crash(node):
 
 
 def functions_in(report):
-    tool = "llvm-addr2line-19" if SANITIZER else "addr2line"  # that of binutils takes minutes on such a build
+    tool = "llvm-addr2line-22" if SANITIZER else "addr2line"  # that of binutils takes minutes on such a build
     return run(tool, "-Cfe", build_output(SYMBOLS), *re.search(r"^stack: (.*)$", report, re.M)[1].split()).stdout
 
 

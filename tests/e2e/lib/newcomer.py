@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev newcomer [COMMIT]: a new user of a minimal Debian follows the README, and runs images that switch users.
 
 The system has this machine's release and kernel, and at first only sudo, git and CA certificates. It runs in a sandbox, where

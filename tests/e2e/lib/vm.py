@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """./dev vm NAME...: end-to-end tests under Debian's own kernel, for what this machine's may lack: WireGuard, cgroups v2, AppArmor, SELinux.
 
 The machine is emulated, since KVM inside another virtual machine may hang. It has no network.
@@ -49,7 +49,7 @@ for module in /modules/*; do /busybox insmod $module; done
 /busybox cp /tests /new/tests.sh
 exec /busybox switch_root /new /bin/sh /tests.sh
 """
-TESTS = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
+TESTS = """export PATH={python}:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t cgroup2 -o nsdelegate,memory_recursiveprot cgroup2 /sys/fs/cgroup
@@ -190,6 +190,7 @@ def run(commands, kernel_options="", result=os.devnull):
         unpack("apparmor", APPARMOR)
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
         script = TESTS.format(
+            python=shlex.quote(os.path.dirname(sys.executable)),
             modules=shlex.quote(str(KERNEL / "lib" / "modules")),
             apparmor=shlex.quote(str(APPARMOR)),
             directory=shlex.quote(os.getcwd()),

@@ -20,7 +20,7 @@ ADDRESSES = FIRST, SECOND = "10.88.0.1", "10.88.0.2"
 @pytest.fixture(scope="module")
 def grpc():
     """Loaded only in the sandbox: the library must not be in a process that forks."""
-    return pytest.importorskip("grpc", reason="needs python3-grpcio")
+    return pytest.importorskip("grpc", reason="needs grpcio")
 
 
 @pytest.fixture(scope="module")

@@ -157,9 +157,9 @@ def test_a_source_build_warns_of_pending_updates(in_container):
             with open(configuration, "a") as file:
                 file.write(f'Dir::State::lists "{configuration.parent}/lists"; Dir::Cache "{configuration.parent}";\n')
             run("apt-get", "update", env=environment)
-        return run(sys.executable, ROOT / "packaging/libraries.py", "clang++-19", "--warn", env=environment).stderr
+        return run(sys.executable, ROOT / "packaging/libraries.py", "clang++-22", "--warn", env=environment).stderr
 
-    current = {each["package"]: each["version"] for each in libraries.installed("clang++-19", None, False)["libraries"]}
+    current = {each["package"]: each["version"] for each in libraries.installed("clang++-22", None, False)["libraries"]}
     suites = {"": current, "-security": {"libssl-dev": "1.0-1"}, "-backports": current}
     assert warning(suites) == ""
     text = warning({**suites, "-security": {"libssl-dev": "99-1"}})

@@ -1,4 +1,4 @@
-// The gRPC probe against the official gRPC library (python3-grpcio).
+// The gRPC probe against the official gRPC library (grpcio).
 #include <signal.h>
 
 #include <catch2/catch_test_macros.hpp>
@@ -14,7 +14,7 @@ using namespace skiff::kubelet;
 namespace {
 
 // The service name is the response in hexadecimal; any other name is NOT_FOUND.
-constexpr const char* kHealthServer = R"(exec /usr/bin/python3 -c '
+constexpr const char* kHealthServer = R"(exec python3 -c '
 import concurrent.futures, grpc, os
 def check(request, context):
     try:
