@@ -103,7 +103,6 @@ Result<void> add_response(const std::string& response, const std::vector<CdiSpec
 
 DeviceManager::DeviceManager(Env env, const Options& options)
     : env_(env),
-      options_(options),
       directory_(options.root_dir + "/device-plugins"),
       server_(env, {{"/v1beta1.Registration/Register",
                      [this](std::string request) { return on_register(std::move(request)); }}}),

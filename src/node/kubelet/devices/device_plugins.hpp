@@ -101,7 +101,6 @@ class DeviceManager {
                          const std::string& resource);
 
   Env env_;
-  const Options& options_;
   std::string directory_;
   std::function<void()> changed_;
   std::map<std::string, PluginResource> resources_;

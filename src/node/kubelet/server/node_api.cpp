@@ -116,7 +116,6 @@ NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtim
     : env_(env),
       options_(options),
       auth_(env, client, options),
-      runtime_(runtime),
       images_(images),
       find_(std::move(find)),
       list_(std::move(list)),

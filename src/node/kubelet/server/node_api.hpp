@@ -41,7 +41,6 @@ class NodeApi final : public http::Handler {
   Env env_;
   const Options& options_;
   KubeletAuth auth_;
-  runtime::Runtime& runtime_;
   runtime::ImageService& images_;
   NodeStreams::FindPod find_;
   ListPods list_;

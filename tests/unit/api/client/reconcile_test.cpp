@@ -28,7 +28,7 @@ Value map(const char* name) {
 // Makes ConfigMap "copy" once for "source", as a controller would that must never make two.
 class Copier final : public client::Reconciler {
  public:
-  Copier(Loop& loop, FakeClient& api, Informer& maps) : loop_(loop), api_(api), maps_(maps) {}
+  Copier(FakeClient& api, Informer& maps) : api_(api), maps_(maps) {}
   std::string_view name() const override { return "copier"; }
   void watch(client::WorkQueue& queue) override {
     queue_ = &queue;
@@ -65,7 +65,6 @@ class Copier final : public client::Reconciler {
   bool error_after = false;
 
  private:
-  Loop& loop_;
   FakeClient& api_;
   Informer& maps_;
   client::WorkQueue* queue_ = nullptr;
@@ -75,7 +74,7 @@ struct Fixture {
   Loop loop;
   FakeClient api{loop.env};
   client::InformerFactory informers{loop.env, api};
-  Copier copier{loop, api, informers.get(kMaps)};
+  Copier copier{api, informers.get(kMaps)};
   Tasks tasks{loop};
 
   void start() {
