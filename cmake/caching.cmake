@@ -3,18 +3,17 @@
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/= -fdebug-prefix-map=${CMAKE_SOURCE_DIR}=.)
 
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  # On Linux, -isysroot only names the directory to which the paths in a precompiled header are relative. CMake's default
-  # options name a generated header by an absolute path that ccache 4.7 does not rewrite.
-  set(CMAKE_CXX_COMPILE_OPTIONS_CREATE_PCH
-      -isysroot ${CMAKE_SOURCE_DIR} -Xclang -relocatable-pch -Xclang -fno-pch-timestamp -Xclang -emit-pch -x c++-header)
-  set(CMAKE_CXX_COMPILE_OPTIONS_USE_PCH -isysroot ${CMAKE_SOURCE_DIR} -Xclang -include-pch -Xclang <PCH_FILE>)
+  # CMake's default options name a generated header by an absolute path that ccache 4.7 does not rewrite.
+  set(CMAKE_CXX_COMPILE_OPTIONS_CREATE_PCH -Xclang -fno-pch-timestamp -Xclang -emit-pch -x c++-header)
+  set(CMAKE_CXX_COMPILE_OPTIONS_USE_PCH -Xclang -include-pch -Xclang <PCH_FILE>)
   # Coverage data holds absolute paths, so it cannot be shared.
   if(CMAKE_CXX_COMPILER_LAUNCHER STREQUAL "ccache" AND NOT CMAKE_CXX_FLAGS_DEBUG MATCHES "coverage")
     # The depend mode saves a run of the preprocessor, and huge pages save the compiler many page faults.
-    set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+    set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1 CCACHE_PCH_EXTSUM=1
         CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
         GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ccache)
     set(CMAKE_C_COMPILER_LAUNCHER ${CMAKE_CXX_COMPILER_LAUNCHER})
+    set(SKIFF_PCH_LAUNCHER python3 ${CMAKE_SOURCE_DIR}/cmake/pch_checksum.py ${CMAKE_SOURCE_DIR})
   endif()
 endif()
 
@@ -24,6 +23,7 @@ function(skiff_add_pchs name)
   set(headers lib/base/pch.hpp ${ARGN})
   foreach(target ${name}_base ${name}_client)
     add_library(${target} OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
+    set_target_properties(${target} PROPERTIES CXX_COMPILER_LAUNCHER "${SKIFF_PCH_LAUNCHER}")
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
     target_link_libraries(${target} PRIVATE skiff::asio)
     target_compile_options(${target} PRIVATE "SHELL:-iquote \"${CMAKE_SOURCE_DIR}/src\"")
