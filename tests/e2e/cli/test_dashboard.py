@@ -193,9 +193,9 @@ def browse(packages, tmp_path):
 
 
 def test_the_unit_tests_pass(packages, tmp_path):
-    flags = "--bundle --platform=node --format=esm --out-extension:.js=.mjs --log-level=warning".split()
-    run(packages / ".bin/esbuild", *WEB.glob("test/*.test.ts"), *flags, f"--outdir={tmp_path}")
-    run("node", "--test", *tmp_path.glob("*.mjs"))
+    flags = "--platform=node --format=esm --entryFileNames=[name].mjs --chunkFileNames=[name].mjs".split()
+    run(packages / ".bin/rolldown", *WEB.glob("test/*.test.ts"), *flags, f"--dir={tmp_path}")
+    run("node", "--test", *tmp_path.glob("*.test.mjs"))
 
 
 def test_only_the_page_is_served_without_a_token(page):

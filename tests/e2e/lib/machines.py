@@ -6,7 +6,6 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 
 import sandbox
 import tools
@@ -55,8 +54,8 @@ esac
 
 
 def docker(home):
-    """A fake docker, whose `save` writes an image with busybox's web server."""
-    return f"""#!{sys.executable}
+    """A fake docker, whose `save` writes an image with busybox's web server. Only root may be able to run the tests' Python."""
+    return f"""#!/usr/bin/python3
 import pathlib, sys
 sys.path.insert(0, "{pathlib.Path(__file__).parent}")
 import images
