@@ -311,6 +311,7 @@ Error RaftLogImpl::write_rejection() const {
   if (leader_role() == LeaderRole::follower) {
     return unavailable("another server is the leader; nothing was written");
   }
+  if (doubt()) return unavailable("no quorum: " + doubt_problem() + "; nothing was written");
   return unavailable("no quorum: a majority of the servers cannot be reached; nothing was written");
 }
 

@@ -169,7 +169,7 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::leader) co_return co_await confirm_leadership();
   const auto response = co_await request_leader(FrameType::read, {});
   if (leader_role() == LeaderRole::none) {
-    const std::string failure = local_failure();
+    const std::string failure = doubt() ? status().failure : local_failure();
     co_return unavailable(failure.empty() ? "a majority of the servers cannot be reached"
                                           : failure);
   }

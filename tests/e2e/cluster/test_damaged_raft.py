@@ -70,7 +70,7 @@ def test_damage_at_the_end_of_a_log_loses_no_write(how):
     c.begin()
     wait_for(
         "b to wait, or an election",
-        lambda: f"waits for https://{a.ip}" in b.log()[seen:] or http_status(c, "/readyz", 3) == 200,
+        lambda: http_status(b, "/readyz", 3) == 200 or f"waits for https://{a.ip}" in b.log()[seen:],
     )
     for server in a.begin(), b, c:
         check_has(server.wait_until_ready(), names)

@@ -167,6 +167,9 @@ TEST_CASE("recovery: a server that lost entries does not elect one that lacks th
   if (fault < Fault::header_bit) {
     c.check_no_leader();
     CHECK(c.nodes[damaged].log->status().failure.find("lost entries") != std::string::npos);
+    const Result<Revision> read = c.wait(c.nodes[damaged].log->barrier());
+    REQUIRE_FALSE(read.has_value());
+    CHECK(read.error().message.find("lost entries") != std::string::npos);
     c.stop(damaged);  // it must still know
     c.restart(damaged);
     c.check_no_leader();
