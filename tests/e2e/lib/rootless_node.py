@@ -12,7 +12,7 @@ class RootlessNode:
         self.user = LocalUser(self.UID, self.FIRST_SUBORDINATE)
         self.files, self.kubeconfig = self.user.home, self.user.config
         self.kubeconfig.unlink()
-        self.skiff("up")
+        self.skiff("up", "--share-home", "rw")
         self.api = self.user.api()
         self.api.wait("serviceaccount", "default")
         self.load(name=BUSYBOX)

@@ -139,7 +139,7 @@ def test_newer_features_are_refused(server):
 @pytest.mark.isolated
 def test_local_cluster_mounts_the_host_read_only():
     node, script = RootlessNode(), "busybox awk '$5 == \"/v\" {print substr($6, 1, 2)}' /proc/self/mountinfo"
-    assert node.run_script(BUSYBOX, script, {"/v": host_path("/usr")}) == "ro"
+    assert node.run_script(BUSYBOX, script, {"/v": host_path("/usr/lib")}) == "ro"
     node.skiff("down", "--all")
 
 
