@@ -321,7 +321,8 @@ def process_view(raw):
         view[key] = "the host's" if os.stat(f"/proc/self/ns/{key[10:]}").st_ino == int(raw.pop(key)) else "its own"
     for key in [key for key in raw if key.startswith("rlimit ")]:
         limit = raw.pop(key)
-        view[key] = "inherited" if limit == "%d %d" % resource.getrlimit(int(key[7:])) else limit
+        own = ["-1" if one == resource.RLIM_INFINITY else str(one) for one in resource.getrlimit(int(key[7:]))]
+        view[key] = "inherited" if limit.split() == own else limit
     for key in "content /proc/self/uid_map", "content /proc/self/gid_map":
         view[key] = re.sub(r"^0 [1-9]\d* ", "0 BASE ", " ".join(raw.pop(key).split()))
     groups = {

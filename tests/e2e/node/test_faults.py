@@ -94,7 +94,8 @@ def test_server_is_killed_while_pods_come_and_go(server, api):
 def test_server_starts_while_a_child_of_the_killed_one_has_its_sockets(server, api):
     """As between fork and exec, only for longer: its descriptors are copied, and closed while its successor starts."""
     start_pods(api, pod("running"))
-    pidfd_getfd, process = 438, os.pidfd_open(server.process.pid)
+    pidfd_open, pidfd_getfd = 434, 438
+    process = ctypes.CDLL(None).syscall(pidfd_open, server.process.pid, 0)
     descriptors = sorted(map(int, os.listdir(f"/proc/{server.process.pid}/fd")))
     copies = [ctypes.CDLL(None).syscall(pidfd_getfd, process, fd, 0) for fd in descriptors]
     assert max(copies) > 0
