@@ -13,6 +13,7 @@
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -79,6 +80,7 @@ Result<std::set<std::string>> used_layers(const ImageCache& cache) {
   for (const LocalCluster& cluster : clusters) {
     for (const std::string& directory : {cluster.directory(), cluster.file(kSaveDirectory)}) {
       const auto settings = LocalCluster::at(directory).settings();
+      if (!settings && settings.error().reason == formats::kNewerFormat) return settings.error();
       if (settings && !settings->image_cache) continue;
       SKIFF_TRY(const auto stores, stores_in(directory));
       for (const std::string& store : stores) {
