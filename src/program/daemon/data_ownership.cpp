@@ -69,6 +69,7 @@ constexpr std::string_view kDataEntries[] = {
     "state.db-forked",
     "state.db-journal",
     "state.db-mark",
+    "state.db-restored",
     "state.db-shm",
     "state.db-wal",
     "state.db.new-journal",
