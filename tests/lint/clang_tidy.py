@@ -63,7 +63,7 @@ def check_together(build: pathlib.Path, unit: Unit, files: list[pathlib.Path]) -
 
 def check(root: pathlib.Path, build: pathlib.Path, names: list[str]) -> str:
     found, left = "", {root / name for name in names}
-    for unit in sorted(units(build), key=lambda unit: left.isdisjoint(filter(is_source, unit.inputs))):
+    for unit in sorted(units(build), key=lambda unit: left.isdisjoint(p for p in unit.inputs if is_source(p))):
         files = [path for path in dict.fromkeys(unit.inputs) if path in left]
         left -= set(files)
         if not files or (record := record_of(root, unit, files)).exists():

@@ -91,7 +91,7 @@ KUBELET_ROUTES = [
     ("GET", "/images", KUBELET_ADMINS, 200),
     ("GET", "/images/pulls", KUBELET_ADMINS, 200),
     ("GET", "/images/layers/a/b", KUBELET_ADMINS | {"node"}, 404),
-    *(("POST", "/images/" + action, KUBELET_ADMINS, None) for action in ("import", "pull", "tag", "rm")),
+    *(("POST", "/images/" + action, KUBELET_ADMINS, None) for action in ("upload", "import", "pull", "tag", "rm")),
 ]
 # Path prefixes that are only used for routing and authorization.
 PREFIXES = {"/", "/skiff/v1/", "/skiff/"}

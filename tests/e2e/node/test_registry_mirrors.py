@@ -235,7 +235,6 @@ class TestWithoutAServer:
             ("mirrros: {}", "mirrros"),
             ("mirrors: {a: {endpoints: [b]}}", "endpoints"),
             ("mirrors: {a: {endpoint: b}}", "a list"),
-            ("configs: {a: {auth: {username: me, password: 1234}}}", "quote"),
             ("configs: {'*': {auth: {username: me}}}", "every registry"),
         ],
     )

@@ -167,7 +167,7 @@ def test_the_record_for_uninstall_is_on_disk_before_the_binary():
     """Otherwise, after a power cut, the binary would count as the administrator's."""
     trace = "strace -y -o trace --trace=fsync,sendfile,copy_file_range --inject=sendfile,copy_file_range:signal=KILL"
     run(*trace.split(), SKIFF, "install", "--", "--data-dir", DATA, ok=False)
-    entries = list(pathlib.Path("/etc/skiff.installed").iterdir())
+    entries = [one for one in pathlib.Path("/etc/skiff.installed").iterdir() if one.name != "format-version"]
     assert entries and not os.path.exists(INSTALLED)
     for synced in "/etc>", "/etc/skiff.installed>", *entries:
         assert f"<{synced}" in text_of("trace")

@@ -2,6 +2,7 @@
 import ctypes
 import io
 import json
+import pathlib
 import re
 import tarfile
 
@@ -71,7 +72,7 @@ def test_a_node_states_its_versions_and_refuses_newer_ones():
     server.stop()
     records = [server.data / name for name in ("server.json", "node.json", "owner.json", "manifests.json")]
     assert {version_of(path) for path in [*records, checkpoint]} == {1}
-    assert (server.state / "host-changes/format-version").read_text() == "1\n"
+    assert pathlib.Path(server.state, "host-changes/format-version").read_text() == "1\n"
 
     checkpoint.write_text(NEWER_RECORD)
     assert f"container-statuses.json {NEWER}" in server.refused()

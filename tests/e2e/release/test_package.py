@@ -78,7 +78,9 @@ def test_the_versions_are_those_of_the_linked_code():
         version = listed[name]["version"]
         assert version.partition("-")[0].encode() + b"\0" in binary, f"{name} {version} is not in the binary"
         assert re.search(rf" {re.escape(version)} +{name}$", output(SKIFF, "version"), re.M), f"{name} is not shown"
-    assert any(name.startswith("libstdc++") for name in listed) and "libc6-dev" in listed, listed
+    assert "libc6-dev" in listed, listed
+    if any(libraries.compiler_packages("clang++-22")):  # a GCC from elsewhere belongs to no package
+        assert any(name.startswith("libstdc++") for name in listed), listed
     assert output(SKIFF, "version", "--short").count("\n") == 1, "--short lists the libraries"
 
 
