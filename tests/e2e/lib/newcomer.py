@@ -2,7 +2,7 @@
 """./dev newcomer [COMMIT]: a new user of a minimal Debian follows the README, and runs images that switch users.
 
 The system has this machine's release and kernel, and at first only sudo, git and CA certificates. It runs in a sandbox, where
-apt and npm reach the network through a proxy. The user builds COMMIT (default: HEAD) with a copy of the caller's ccache."""
+apt, pip and npm reach the network through a proxy. The user builds COMMIT (default: HEAD) with a copy of the caller's ccache."""
 import base64
 import contextlib
 import json
@@ -102,6 +102,7 @@ class System:
             "etc/sudoers.d/you": "you ALL=NOPASSWD: ALL\n",
             "etc/apt/apt.conf.d/proxy": f'Acquire::http::Proxy "{proxy}";\n',
             "home/you/ca.pem": text_of(ssl.get_default_verify_paths().cafile),
+            "etc/pip.conf": f"[global]\nproxy = {proxy}\ncert = /home/you/ca.pem\n",
             "home/you/.npmrc": f"https-proxy={proxy}\ncafile=/home/you/ca.pem\n",
         }.items():
             (self.root / path).write_text(text)
