@@ -17,6 +17,7 @@ LIST = ROOT / "third_party/packages.txt"
 UNPACKED = ROOT / "build/tools/debian"
 APT = "env", "DEBIAN_FRONTEND=noninteractive", "apt-get"
 MINIMUM_VERSIONS = {"libraft-dev": "0.22", "catch2": "3"}
+LLVM_PACKAGE = re.compile(r"-22(-dev)?$")  # Debian 12 has these only in the security suite, which debootstrap omits
 
 
 @dataclasses.dataclass(frozen=True)
@@ -73,21 +74,29 @@ def update_lists() -> None:
     as_root(*APT, "update", "-qq")
 
 
-def add_backports() -> None:
-    """Adds the suite from the mirror that the host already uses."""
+def add_suite(name: str, mirror_suffix: str = "") -> None:
+    """Adds bookworm-NAME from the mirror that the host already uses, if that mirror has it."""
+    suite = f"bookworm-{name}"
     main_list, folder = pathlib.Path("/etc/apt/sources.list"), pathlib.Path("/etc/apt/sources.list.d")
     sources = {path: path.read_text() for path in [main_list, *folder.glob("*")] if os.access(path, os.R_OK)}
-    if any("bookworm-backports" in text for text in sources.values()):
+    if any(suite in text for text in sources.values()):
         return
     text = "\n".join(sources.get(path, "") for path in (folder / "debian.sources", main_list))
     mirrors = [uri for uri in re.findall(r"^(?:URIs: *|deb +(?:\[.*?\] +)?)(\S+)", text, re.M) if "security" not in uri]
     if not mirrors:
-        raise Failure("failed to add bookworm-backports: no Debian mirror in the apt sources; add it manually")
+        raise Failure(f"failed to add {suite}: no Debian mirror in the apt sources; add it manually")
+    uri, added = mirrors[0].rstrip("/") + mirror_suffix, folder / f"skiff-{name}.sources"
+    say(f"adding {suite} to the apt sources")
     with tempfile.NamedTemporaryFile("w") as file:
-        file.write(f"Types: deb\nURIs: {mirrors[0]}\nSuites: bookworm-backports\nComponents: main\n")
+        file.write(f"Types: deb\nURIs: {uri}\nSuites: {suite}\nComponents: main\n")
         file.write("Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg\n")
         file.flush()
-        as_root("install", "-m", "644", file.name, folder / "skiff-backports.sources")
+        as_root("install", "-m", "644", file.name, added)
+    try:
+        update_lists()
+    except subprocess.CalledProcessError as error:
+        as_root("rm", added)
+        raise Failure(f"failed to add {suite} from {uri}; add it manually") from error
 
 
 def apt_install(*arguments: str) -> None:
@@ -141,7 +150,9 @@ def install(*kinds: str) -> None:
         plain = [package.name for package in wanted if not package.from_backports]
         backports = [package.name for package in wanted if package.from_backports]
         if backports:
-            add_backports()
+            add_suite("backports")
+        if is_bookworm() and any(LLVM_PACKAGE.search(name) for name in plain):
+            add_suite("security", "-security")
         update_lists()
         if plain:
             apt_install(*plain)
