@@ -1,6 +1,10 @@
 // fmt, compiled once: Debian has no static archive of it.
 // skiff formats nothing by locale. Without this, fmt links std::locale into the shim program.
 #define FMT_STATIC_THOUSANDS_SEPARATOR ','
+#include <fmt/format.h>
+// Clang 22 rejects the FMT_STRING of Debian 13's fmt 10. Only fmt's own messages use it.
+#undef FMT_STRING
+#define FMT_STRING(text) ::fmt::runtime(text)
 #include <fmt/format-inl.h>
 
 FMT_BEGIN_NAMESPACE
