@@ -67,7 +67,7 @@ def install_libraries() -> None:
 
 def install(*kinds: str) -> None:
     builds, tests = "build" in kinds, not {"test", "profile"}.isdisjoint(kinds)
-    if not tests and (not builds or (has("cmake", (4, 4)) and has("node", (26,)))):
+    if not tests and not HOME.exists() and (not builds or (has("cmake", (4, 4)) and has("node", (26,)))):
         return
     with locked(pathlib.Path(__file__)):
         create_environment()

@@ -56,6 +56,17 @@ def test_only_missing_and_outdated_packages_are_installed(checkout):
     assert not {"cmake", "node"} & set(os.listdir(checkout / "build/tools/env/bin"))
 
 
+def test_the_environment_of_another_python_is_replaced_before_its_programs_run(checkout):
+    stand_in(checkout, "node", "echo v26.0.0")
+    stale = checkout / "build/tools/env/bin/cmake"
+    stale.parent.mkdir(parents=True)
+    stand_in(checkout, "cmake", "exit 1").rename(stale)
+    stand_in(checkout, "cmake", "echo cmake version 4.4.0")
+    path = f"{stale.parent}:{checkout}/bin:/usr/bin:/bin"
+    run("python3", "-B", checkout / "scripts/toolchain.py", "build", env={"PATH": path})
+    assert not stale.exists()
+
+
 @pytest.mark.full
 def test_an_old_cmake_and_node_are_replaced_for_the_checkout_only(checkout):
     (checkout / "third_party/packages.txt").touch()
