@@ -87,8 +87,8 @@ export async function getJson<T>(path: string, accept?: string, signal?: AbortSi
 }
 
 // Calls an endpoint that `skiff open` implements itself (src/features/dashboard/open.cpp), such as diagnosis or undo.
-export async function callDashboard<T>(name: string, params: object): Promise<T> {
-  const response = await request("/page/" + name, { method: "POST", body: JSON.stringify(params) });
+export async function callDashboard<T>(name: string, params: object, signal?: AbortSignal): Promise<T> {
+  const response = await request("/page/" + name, { method: "POST", body: JSON.stringify(params), signal });
   return response.json() as Promise<T>;
 }
 

@@ -3,20 +3,24 @@ import type { ComponentChildren, JSX } from "preact";
 import type { ComponentType } from "preact";
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
+import type { Status } from "./status";
+import { StatusLine } from "./status-view";
 
 export function Page(props: {
   title: ComponentChildren;
   note?: ComponentChildren;
   tools?: ComponentChildren;
+  status?: Status;
   children: ComponentChildren;
 }): JSX.Element {
   return (
-    <section class="page">
+    <section class="page" data-state={props.status?.state}>
       <header>
         <h1>{props.title}</h1>
         <span class="note">{props.note}</span>
         <div class="tools">{props.tools}</div>
       </header>
+      <StatusLine status={props.status} />
       {props.children}
     </section>
   );
@@ -43,13 +47,20 @@ export function lazy<P extends object>(load: () => Promise<{ default: ComponentT
   };
 }
 
-export function Panel(props: { title: ComponentChildren; side?: ComponentChildren; children: ComponentChildren; class?: string }): JSX.Element {
+export function Panel(props: {
+  title: ComponentChildren;
+  side?: ComponentChildren;
+  status?: Status;
+  children: ComponentChildren;
+  class?: string;
+}): JSX.Element {
   return (
-    <section class={"panel " + (props.class ?? "")}>
+    <section class={"panel " + (props.class ?? "")} data-state={props.status?.state}>
       <h2>
         {props.title}
         <span>{props.side}</span>
       </h2>
+      <StatusLine status={props.status} />
       {props.children}
     </section>
   );

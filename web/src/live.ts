@@ -1,8 +1,10 @@
 // List-and-watch client that keeps a collection up to date.
-import { type Signal, signal } from "@preact/signals";
+import { batch, computed, type ReadonlySignal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
-import { ApiError, getJson, stream } from "./api";
+import { getJson, stream } from "./api";
+import { reconnected, withConnection } from "./connection";
 import { revisionQuery } from "./state";
+import { afterFailure, hasData, isOutage, LIVE, LOADING, type Status } from "./status";
 
 export interface Meta {
   name: string;
@@ -37,8 +39,7 @@ export function lines(onLine: (line: string) => void): (text: string) => void {
 }
 
 const PAGE = 2000;
-const RETRY_DELAY = 2000; // milliseconds
-const GONE = 410;
+const RELIST_DELAY = 2000; // milliseconds between the lists of a collection that is refused or cannot be watched
 
 export interface Source<Page, T> {
   path: string; // without query
@@ -54,83 +55,89 @@ interface Listed {
 }
 
 export interface Live<T> {
-  items: Signal<T[]>;
-  ready: Signal<boolean>;
-  error: Signal<string>;
+  items: ReadonlySignal<T[]>; // empty unless hasData(status)
+  status: ReadonlySignal<Status>;
+  ready: ReadonlySignal<boolean>;
+  error: ReadonlySignal<string>;
   stop: () => void;
 }
 
-// Lists and watches `source`, updating `items` at most once per frame. A nonzero revision is listed only once.
+// Lists and watches `source` until it is stopped, updating `items` at most once per frame. It outlasts outages and
+// refusals. A nonzero revision is listed only once.
 export function follow<Page extends Listed, T>(source: Source<Page, T>, revision: number): Live<T> {
   const items = signal<T[]>([]);
-  const ready = signal(false);
-  const error = signal("");
-  const known = new Map<string, T>();
+  const own = signal(LOADING);
   const accept = source.accept ?? "application/json";
-  const aborted = new AbortController();
-  let end = () => {};
+  const stopped = new AbortController();
+  let known = new Map<string, T>();
+  let endWatch = () => {};
   let frame = 0;
-  let timer = 0;
 
-  const publish = () => {
-    frame ||= requestAnimationFrame(() => {
-      frame = 0;
-      items.value = [...known.values()];
-    });
-  };
   const url = (more: string) => source.path + "?" + [source.query, more].filter(Boolean).join("&");
-
+  const publish = (status: Status) =>
+    batch(() => {
+      if (!hasData(status)) known.clear();
+      items.value = [...known.values()];
+      own.value = status;
+    });
+  // Returns the list's resource version.
+  const list = async () => {
+    const found = new Map<string, T>();
+    let query = revisionQuery(revision);
+    for (;;) {
+      const page = await getJson<Page>(url(`limit=${PAGE}&${query}`), accept, stopped.signal);
+      for (const item of source.itemsOf(page)) found.set(source.uidOf(item), item);
+      if (!page.metadata.continue) {
+        known = found;
+        return page.metadata.resourceVersion;
+      }
+      query = "continue=" + encodeURIComponent(page.metadata.continue);
+    }
+  };
   const take = (line: string) => {
     const event = JSON.parse(line) as Event<Page>;
-    if (event.type === "ERROR") return end(), retry(0);
+    if (event.type === "ERROR") return endWatch();
     if (event.type === "BOOKMARK") return;
     for (const item of source.itemsOf(event.object)) {
       if (event.type === "DELETED") known.delete(source.uidOf(item));
       else known.set(source.uidOf(item), item);
     }
-    publish();
+    frame ||= requestAnimationFrame(() => {
+      frame = 0;
+      publish(own.value);
+    });
   };
-  const watch = (from: string) => {
-    const path = url("watch=1&resourceVersion=" + from);
-    end = stream(path, accept, lines(take), (status) => retry(status === GONE ? 0 : RETRY_DELAY));
-  };
-  const retry = (wait: number) => {
-    timer = window.setTimeout(list, wait);
-  };
-  const list = async () => {
-    try {
-      const found = new Map<string, T>();
-      let next = "";
-      let last = "";
-      do {
-        const first = next ? "continue=" + encodeURIComponent(next) : revisionQuery(revision);
-        const page = await getJson<Page>(url(`limit=${PAGE}&${first}`), accept, aborted.signal);
-        for (const item of source.itemsOf(page)) found.set(source.uidOf(item), item);
-        next = page.metadata.continue ?? "";
-        last = page.metadata.resourceVersion;
-      } while (next);
-      known.clear();
-      for (const [uid, item] of found) known.set(uid, item);
-      items.value = [...known.values()];
-      error.value = "";
-      ready.value = true;
-      if (!revision) watch(last);
-    } catch (e) {
-      if (aborted.signal.aborted) return;
-      error.value = (e as Error).message;
-      ready.value = true;
-      const permanent = e instanceof ApiError && e.status >= 400 && e.status < 500 && e.status !== GONE;
-      if (!permanent && !revision) retry(RETRY_DELAY);
+  // Resolves when the watch ends.
+  const watch = (from: string) =>
+    new Promise<void>((resolve) => {
+      const cancel = stream(url("watch=1&resourceVersion=" + from), accept, lines(take), () => resolve());
+      endWatch = () => (cancel(), resolve());
+    });
+  const run = async () => {
+    while (!stopped.signal.aborted) {
+      try {
+        const version = await list();
+        if (stopped.signal.aborted) return;
+        publish(LIVE);
+        if (revision) return;
+        const began = Date.now();
+        await watch(version);
+        if (Date.now() - began < RELIST_DELAY) await reconnected(stopped.signal, RELIST_DELAY);
+      } catch (e) {
+        if (stopped.signal.aborted) return;
+        publish(afterFailure(own.peek(), e));
+        await reconnected(stopped.signal, isOutage(e) ? undefined : RELIST_DELAY);
+      }
     }
   };
-  void list();
+  void run();
   const stop = () => {
-    aborted.abort();
-    end();
-    clearTimeout(timer);
+    stopped.abort();
+    endWatch();
     cancelAnimationFrame(frame);
   };
-  return { items, ready, error, stop };
+  const status = computed(() => withConnection(own.value));
+  return { items, status, ready: computed(() => own.value.state !== "loading"), error: computed(() => own.value.reason), stop };
 }
 
 // Watches while the component is mounted. `key` must change whenever `source` does.

@@ -17,7 +17,8 @@ import { Overview } from "./overview";
 import { Palette, paletteOpen } from "./palette";
 import { lazy, Page } from "./components";
 import { pollHistory, Timeline } from "./history";
-import { monitorServer, unresponsive } from "./poll";
+import { monitorConnection } from "./connection";
+import { unresponsive } from "./poll";
 import { cluster, go, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
@@ -119,7 +120,7 @@ function App(): JSX.Element {
       document.title = `${cluster.value.context || "cluster"} · skiff`;
       await discoverKinds();
       void pollHistory();
-      monitorServer();
+      void monitorConnection();
       startSampling();
       state.value = "in";
       if (!location.hash) go("/overview");

@@ -1,9 +1,11 @@
 // Polling for data that cannot be watched.
-import { type Signal, signal, useSignal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
-import { ApiError, getJson, request } from "./api";
+import { computed, type Signal, signal, useSignal } from "@preact/signals";
+import { useEffect, useMemo } from "preact/hooks";
+import { getJson } from "./api";
 import { type Usage } from "./cluster-model";
+import { connection, reconnected, sleep, withConnection } from "./connection";
 import { isHistorical } from "./state";
+import { afterFailure, hasData, isOutage, LIVE, LOADING, type Status } from "./status";
 import { quantity } from "./text";
 
 // Calls `read` repeatedly while the page is visible, and less often if it is slow. Returns a function that stops it.
@@ -38,20 +40,72 @@ export function usePolled<T>(read: () => Promise<T>, intervalMs: number, key: st
   return result;
 }
 
-// True while the API server does not respond. A hung server leaves watches open, so they cannot tell.
-export const unresponsive = signal(false);
+export const unresponsive = computed(() => connection.value !== "connected");
 
-export function monitorServer(): void {
-  const check = async () => {
-    try {
-      await request("/version", { signal: AbortSignal.timeout(4000) });
-      unresponsive.value = false;
-    } catch (e) {
-      unresponsive.value = !(e instanceof ApiError) || e.status >= 500;
+export interface Data<T> {
+  value: T | undefined; // undefined unless hasData(status)
+  status: Status;
+  refresh: () => void; // reads again soon, and keeps the value until then
+}
+
+export type Read<T> = (abort: AbortSignal) => Promise<T>;
+
+export interface Poller<T> {
+  data: () => Data<T>; // subscribes the caller, as reading a signal does
+  stop: () => void;
+}
+
+const MAX_INTERVAL = 30_000; // milliseconds
+const REFUSED_INTERVAL = 5000;
+
+function visible(abort: AbortSignal): Promise<unknown> {
+  return new Promise((resolve) => (document.hidden ? document.addEventListener("visibilitychange", resolve, { once: true, signal: abort }) : resolve(null)));
+}
+
+// Calls `read` every `intervalMs` while the page is visible, and less often if it is slow. With an interval of
+// Infinity, it reads until it succeeds, and then only on refresh().
+export function startPoll<T>(read: Read<T>, intervalMs: number): Poller<T> {
+  const last = signal<{ value?: T; status: Status }>({ status: LOADING });
+  const stopped = new AbortController();
+  let due = new AbortController();
+  const run = async () => {
+    while (!stopped.signal.aborted) {
+      due = new AbortController();
+      const wake = due.signal;
+      const began = Date.now();
+      try {
+        last.value = { value: await read(stopped.signal), status: LIVE };
+        const took = Date.now() - began;
+        await sleep(took, stopped.signal); // however often refresh() is called
+        if (intervalMs !== Infinity) await sleep(Math.min(MAX_INTERVAL, Math.max(intervalMs, 4 * took)), wake);
+        else if (!wake.aborted) await new Promise((resolve) => wake.addEventListener("abort", resolve));
+      } catch (e) {
+        if (stopped.signal.aborted) return;
+        const status = afterFailure(last.peek().status, e);
+        last.value = { value: hasData(status) ? last.peek().value : undefined, status };
+        await reconnected(wake, isOutage(e) ? undefined : Math.min(intervalMs, REFUSED_INTERVAL));
+      }
+      await visible(stopped.signal);
     }
-    setTimeout(check, 3000);
   };
-  void check();
+  void run();
+  const refresh = () => due.abort();
+  return {
+    data: () => ({ value: last.value.value, status: withConnection(last.value.status), refresh }),
+    stop: () => (stopped.abort(), refresh()),
+  };
+}
+
+// Polls while the component is mounted. `key` must change whenever `read` does.
+export function usePoll<T>(read: Read<T>, intervalMs: number, key: string): Data<T> {
+  const poller = useMemo(() => startPoll(read, intervalMs), [key]);
+  useEffect(() => poller.stop, [poller]);
+  return poller.data();
+}
+
+// Reads once for each `key`, with as many attempts as that takes.
+export function useRead<T>(read: Read<T>, key: string): Data<T> {
+  return usePoll(read, Infinity, key);
 }
 
 interface PodMetrics {
