@@ -1,4 +1,6 @@
 """The fixtures of the end-to-end tests. A module or class that needs other flags defines `server` itself."""
+import contextlib
+import functools
 import itertools
 import os
 import pathlib
@@ -7,6 +9,7 @@ import tempfile
 import pytest
 
 import sandbox
+from browser import Browser
 from common import SANITIZER, SKIFF, run
 from nodes import API_ONLY, Server
 
@@ -61,3 +64,15 @@ def api(server):
     yield client
     if server.running:
         server.api.expect((200, 404), "DELETE", f"/api/v1/namespaces/{client.namespace}")
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with contextlib.closing(Browser()) as browser:
+        yield browser
+
+
+@pytest.fixture
+def run_flow(browser, server, api):
+    """Runs a flow of the dashboard in the namespace of `api`; see browser.py."""
+    return functools.partial(browser.run, server, api)

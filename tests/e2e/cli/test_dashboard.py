@@ -1,23 +1,18 @@
 """docs/guides/dashboard.md in a real browser: every view, and what must not get in. The flows are in dashboard/flows.mjs."""
 import json
 import os
-import pathlib
-import re
-import shutil
 import socket
-import subprocess
 
 import pytest
 
 import sandbox
 import tools
-from common import ROOT, SKIFF, TIMEOUT, run, text_of, wait_for
-from local_clusters import LocalUser, request
+from browser import FLOWS, WEB, Page, chromium, node_modules, screenshots
+from common import SKIFF, run, text_of, wait_for
+from local_clusters import LocalUser
 from manifests import demo_pod, deployment, manifest, network_policy, service
 
 pytestmark = pytest.mark.long
-WEB = ROOT / "web"
-FLOWS = pathlib.Path(__file__).with_name("dashboard") / "flows.mjs"
 NODES = "/api/v1/nodes"
 APPS = """
 apiVersion: apps/v1
@@ -122,41 +117,6 @@ CHART = {
 }
 
 
-class Page:
-    """Runs `skiff open` as an interactive user would."""
-
-    def __init__(self, *flags, env=None):
-        options = {"env": env, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL, "text": True}
-        self.process = subprocess.Popen([SKIFF, "open", *flags], **options)
-        text = ""
-        while not (found := re.search(r"http://\S+:(\d+)/#key=(\w+)", text)):
-            line = self.process.stdout.readline()
-            assert line, "skiff open ended: " + text
-            text += line
-        self.link, self.port, self.key, self.headers = found[0], int(found[1]), found[2], {}
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.terminate()
-        assert self.process.wait(TIMEOUT) == 0
-
-    def request(self, *args, **headers):
-        return request(self.port, *args, **self.headers, **headers)
-
-    def call(self, name, /, **params):
-        return self.request("/page/" + name, "POST", json.dumps(params))
-
-    def result(self, name, /, **params):
-        response = self.call(name, **params)
-        assert response.status == 200, response.read()
-        return json.load(response)
-
-    def log_in(self):
-        self.headers["Authorization"] = "Bearer " + self.result("session", key=self.key)["token"]
-
-
 @pytest.fixture
 def page(server):
     with Page("--no-browser", "--kubeconfig", server.kubeconfig) as page:
@@ -173,28 +133,22 @@ def shop(server):
 
 
 @pytest.fixture
-def packages():
-    assert (WEB / "node_modules/playwright-core").exists(), "npm could not download the packages during the build"
-    return WEB / "node_modules"
-
-
-@pytest.fixture
-def browse(packages, tmp_path):
-    chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-    if chromium is None:
-        pytest.skip("needs Chromium: Debian's package chromium")
+def browse(tmp_path):
+    program = chromium()
 
     def run_flows(page, *only, **variables):
         env = dict(os.environ, HOME=str(tmp_path), **variables)
-        done = run("node", FLOWS, WEB, chromium, tmp_path, page.link, *only, env=env, timeout=None, ok=False)
+        done = run(
+            "node", FLOWS / "flows.mjs", program, screenshots(), page.link, *only, env=env, timeout=None, ok=False
+        )
         assert done.returncode == 0, done.stdout + done.stderr
 
     return run_flows
 
 
-def test_the_unit_tests_pass(packages, tmp_path):
+def test_the_unit_tests_pass(tmp_path):
     flags = "--platform=node --format=esm --entryFileNames=[name].mjs --chunkFileNames=[name].mjs".split()
-    run(packages / ".bin/rolldown", *WEB.glob("test/*.test.ts"), *flags, f"--dir={tmp_path}")
+    run(node_modules() / ".bin/rolldown", *WEB.glob("test/*.test.ts"), *flags, f"--dir={tmp_path}")
     run("node", "--test", *tmp_path.glob("*.test.mjs"))
 
 

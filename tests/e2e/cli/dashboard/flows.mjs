@@ -1,43 +1,14 @@
-// Every flow of the page in Chromium: flows.mjs WEB CHROMIUM PROFILE LINK. Exit code 1 when one fails; the screenshots of failures
-// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader", "routes", "writes" or "local".
+// A tour of every view in one tab: flows.mjs CHROMIUM SHOTS LINK. Exit code 1 when a flow fails; its screenshot is in SHOTS.
+// A further argument: only flows whose names hold it, after the first; or "reader", "routes", "writes" or "local".
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { launch, openTab } from "./harness.mjs";
 import { writeFlows } from "./write_flows.mjs";
 
-const [web, executablePath, profile, link, only = ""] = process.argv.slice(2);
-const { chromium } = await import(pathToFileURL(join(web, "node_modules/playwright-core/index.mjs")).href);
-const args = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-// Chromium's own sandbox does not start for root.
-if (process.getuid() === 0) args.push("--no-sandbox");
-const browser = await chromium.launchPersistentContext(profile, { executablePath, args, viewport: { width: 1280, height: 800 } });
-browser.setDefaultTimeout(60_000);
-const page = browser.pages()[0];
-let origin = new URL(link).origin;
-
-// Neither an error nor a word from anywhere else, in all flows.
-const troubles = [];
-page.on("pageerror", (error) => troubles.push(String(error.stack)));
-page.on("console", (message) => {
-  if (/Content Security Policy|Refused to/.test(message.text())) troubles.push(message.text());
-});
-page.on("request", (request) => {
-  if (!/^(data|blob):/.test(request.url()) && new URL(request.url()).origin !== origin) troubles.push("asked " + request.url());
-});
-
-const see = (text) => page.getByText(text, { exact: false }).filter({ visible: true }).first().waitFor();
-const open = (address) => page.goto(`${origin}/#/${address}`);
-const row = (name) => page.locator(".rows .row", { hasText: name }).first();
-const main = page.locator("main");
-
-const shot = (name) => process.env.SKIFF_SHOTS && page.screenshot({ path: join(process.env.SKIFF_SHOTS, name.replace(/\W+/g, "-") + ".png") });
-
-// Presses the dialog's button. The dialog closes once the server has answered.
-async function confirm(name) {
-  await page.locator("dialog").getByRole("button", { name }).click();
-  await page.locator("dialog").waitFor({ state: "detached" });
-}
+const [executablePath, shots, link, only = ""] = process.argv.slice(2);
+const chromium = await launch(executablePath);
+const tour = await openTab(chromium, new URL(link).origin, shots);
+const { browser, page, troubles, main, see, open, row, focused, confirm, tabTo, audit } = tour;
+const shot = (name) => process.env.SKIFF_SHOTS && tour.shot(name);
 
 // Earlier flows replace pods, and one that is starting or terminating has no log and runs no command.
 async function listTwoWebPods() {
@@ -48,43 +19,13 @@ async function listTwoWebPods() {
   });
 }
 
-const focused = (selector) => page.locator(selector + ":focus").waitFor();
 const listed = (...names) => page.waitForFunction((all) => [...document.querySelectorAll(".rows .row .name")].map((e) => e.textContent).join() === all, names.join());
-
-// Presses Tab until `locator` has the focus.
-async function tabTo(locator) {
-  await locator.waitFor();
-  for (let presses = 0; !(await locator.evaluate((e) => e === document.activeElement)); presses++) {
-    assert.ok(presses < 15, "it takes more than 15 Tabs");
-    await page.keyboard.press("Tab");
-  }
-}
-
-// Runs all of axe-core's default rules, and the one for contrast in the other theme too. Violations fail the flow.
-async function audit(name) {
-  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(readFileSync(join(web, "node_modules/axe-core/axe.min.js"), "utf8"));
-  await page.mouse.move(0, 0);
-  await shot(name);
-  const found = await page.evaluate(async () => {
-    const options = { resultTypes: ["violations"], preload: false };
-    const { dataset } = document.documentElement;
-    const theme = dataset.theme;
-    const first = await axe.run(options);
-    dataset.theme = theme === "dark" ? "light" : "dark";
-    const second = await axe.run({ ...options, runOnly: ["color-contrast"] });
-    dataset.theme = theme;
-    // A live view may have replaced an element while it was checked.
-    const present = (v) => v.nodes.filter((n) => document.querySelector(n.target[0]));
-    return [...first.violations, ...second.violations].flatMap((v) => present(v).map((n) => `${v.id}: ${n.html.slice(0, 120)}: ${n.failureSummary}`));
-  });
-  troubles.push(...found.map((violation) => `${name}: ${violation}`));
-}
 
 // Opens the object's link to a pod of the Deployment `web`, and returns the new tab.
 async function follow() {
   const [tab] = await Promise.all([browser.waitForEvent("page"), page.locator(".routes a[target]").click()]);
   await tab.getByText("web-").waitFor();
-  assert.notEqual(new URL(tab.url()).origin, origin);
+  assert.notEqual(new URL(tab.url()).origin, tour.origin);
   return tab;
 }
 
@@ -258,7 +199,7 @@ const flows = {
     await see("init container setup exited with code 3");
     await page.locator(".problem pre", { hasText: /^no database$/ }).waitFor();
     const other = await browser.newPage();
-    await other.goto(origin + "/" + (await page.locator(".problem", { hasText: "crash" }).getAttribute("href")));
+    await other.goto(tour.origin + "/" + (await page.locator(".problem", { hasText: "crash" }).getAttribute("href")));
     const line = other.locator(".logs .text span span", { hasText: "no database" }).first();
     assert.match(await line.getAttribute("style"), /bad-ink/);
     await other.close();
@@ -520,12 +461,12 @@ const ofLocalClusters = {
     await shot("local-service");
     const clusters = page.getByLabel("Local cluster");
     assert.deepEqual(await clusters.locator("option").allInnerTexts(), ["Cluster one", "Cluster two"]);
-    const first = origin;
+    const first = tour.origin;
     for (const [name, nodes] of [["Cluster one", /1 node with/], ["Cluster two", /2 nodes with/]]) {
       await clusters.selectOption({ label: name });
       await page.getByRole("img", { name: nodes }).waitFor();
-      origin = new URL(page.url()).origin;
-      assert.equal(origin === first, name === "Cluster two");
+      tour.origin = new URL(page.url()).origin;
+      assert.equal(tour.origin === first, name === "Cluster two");
     }
     // Requests to the other dashboard were expected.
     troubles.splice(0, Infinity, ...troubles.filter((t) => !t.startsWith("asked http://127.0.0.1:")));
@@ -536,16 +477,10 @@ let failed = 0;
 const ofWrites = writeFlows({ page, link, open, see, confirm });
 const chosen = Object.entries({ reader: asReader, routes: ofRoutes, writes: ofWrites, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
 for (const [name, flow] of chosen) {
-  try {
-    await flow();
-    assert.deepEqual(troubles.splice(0), []);
-    console.log("ok    " + name);
-  } catch (error) {
-    failed++;
-    console.log(`FAIL  ${name}: ${error.stack}`);
-    await shot(name);
-  }
+  const failure = await tour.attempt(name, flow);
+  if (failure) failed++;
+  console.log(failure ? `FAIL  ${name}: ${failure}` : "ok    " + name);
 }
-await browser.close();
+await chromium.close();
 console.log(`${chosen.length - failed} passed, ${failed} failed`);
 process.exit(failed ? 1 : 0);
