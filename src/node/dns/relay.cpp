@@ -67,4 +67,38 @@ std::string replace_address(std::string response, const netlink::IpAddress& from
   return encode(*message);
 }
 
+bool name_exists(std::string_view response) {
+  const auto message = parse_message(response);
+  return message && message->rcode == Rcode::ok;
+}
+
+std::string fit_datagram(std::string_view query, std::string response) {
+  const auto asked = parse_message(query);
+  if (!asked || response.size() <= datagram_limit(*asked)) return response;
+  const auto message = parse_message(response);
+  return message ? encode(*message, datagram_limit(*asked)) : "";
+}
+
+Relay::Relay(Env env) : upstream_(std::make_unique<Upstream>(env)) {}
+Relay::~Relay() = default;
+
+Task<std::string> Relay::forward(std::string query, sys::ResolvConf conf) {
+  const auto asked = parse_message(query);
+  if (!asked) co_return "";
+  if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // see resolv.conf(5)
+  upstream_->set_host_servers(nameservers_of(conf));
+  const QueryKey key{asked->question, asked->edns && asked->edns->dnssec_ok,
+                     asked->checking_disabled};
+  Result<Message> response = co_await upstream_->exchange(key);
+  Message reply = reply_to(*asked);
+  if (!response) {
+    reply.rcode = response.error().code == Code::timeout ? Rcode::server_failure : Rcode::refused;
+    co_return encode(reply);
+  }
+  response->id = reply.id;
+  response->question = reply.question;
+  response->edns = reply.edns;
+  co_return encode(*response);
+}
+
 }  // namespace skiff::dns

@@ -32,6 +32,12 @@ Message reply_to(const Message& query) {
   return reply;
 }
 
+std::size_t datagram_limit(const Message& query) {
+  constexpr std::uint16_t kMaxSizeWithoutEdns = 512;
+  return query.edns ? std::clamp(query.edns->payload, kMaxSizeWithoutEdns, kEdnsUdpSize)
+                    : kMaxSizeWithoutEdns;
+}
+
 Resolver::Resolver(Env env, const Zone& zone, Upstream& upstream)
     : env_(env), zone_(zone), upstream_(upstream), cache_(kCacheSize) {}
 

@@ -7,6 +7,9 @@
 
 namespace skiff::dns {
 
+// The size of the largest datagram that the sender of `query` accepts.
+std::size_t datagram_limit(const Message& query);
+
 class Resolver {
  public:
   // All references outlive this.

@@ -7,14 +7,13 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/udp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
-#include <boost/asio/read.hpp>
-#include <boost/asio/write.hpp>
 #include <set>
 
 #include "resolver.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/shares.hpp"
 #include "skiff/node/dns/dns.hpp"
+#include "skiff/node/dns/framing.hpp"
 
 namespace skiff::dns {
 namespace {
@@ -25,7 +24,6 @@ using Descriptor = asio::posix::stream_descriptor;
 // Not that of the Ingress proxy, to which NetworkPolicies apply.
 constexpr std::uint32_t kDnsUid = 60'981;
 constexpr std::size_t kBatchSize = 32;
-constexpr std::size_t kMaxQueryBytes = 1280;
 constexpr std::size_t kMaxForwardedQueries = 1000;  // queries that wait for upstream nameservers
 constexpr std::size_t kMaxStreams = 500;            // TCP connections
 constexpr Duration kIdleTimeout = 10s;              // TCP idle timeout
@@ -92,12 +90,6 @@ struct ReplyBatch : DatagramBatch {
   std::array<std::string, kBatchSize> packets;
 };
 
-std::size_t datagram_limit(const Message& query) {
-  constexpr std::uint16_t kMaxSizeWithoutEdns = 512;
-  return query.edns ? std::clamp(query.edns->payload, kMaxSizeWithoutEdns, kEdnsUdpSize)
-                    : kMaxSizeWithoutEdns;
-}
-
 Message server_failure(const Message& query) {
   Message reply = reply_to(query);
   reply.rcode = Rcode::server_failure;
@@ -115,29 +107,6 @@ std::string error_reply(std::string_view packet) {
   reply[3] = static_cast<char>(rcode);
   std::fill(reply.begin() + 4, reply.end(), '\0');  // no question and no records
   return reply;
-}
-
-// Reads the next query. Returns "" on EOF or error.
-Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
-  std::string packet(2, '\0');
-  error_code ec;
-  co_await asio::async_read(*socket, asio::buffer(packet), error_into(ec));
-  if (ec) co_return "";
-  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(packet[0])) << 8U |
-                           static_cast<unsigned char>(packet[1]);
-  if (size < kHeaderSize || size > kMaxQueryBytes) co_return "";
-  packet.assign(size, '\0');
-  co_await asio::async_read(*socket, asio::buffer(packet), error_into(ec));
-  co_return ec ? "" : packet;
-}
-
-Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
-  std::string framed;
-  append_u16(framed, static_cast<std::uint16_t>(packet.size()));
-  framed += packet;
-  error_code ec;
-  co_await asio::async_write(*socket, asio::buffer(framed), error_into(ec));
-  co_return !ec;
 }
 
 // Forwarded queries keep their socket open, because it can be withdrawn before they finish.
@@ -385,7 +354,8 @@ Task<void> Responder::accept(std::shared_ptr<Port> port) {
 
 Task<void> Responder::answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease) {
   for (;;) {
-    const auto packet = co_await race_for(read_framed(socket), env_.clock->sleep_for(kIdleTimeout));
+    const auto packet =
+        co_await race_for(read_framed(socket, kMaxQueryBytes), env_.clock->sleep_for(kIdleTimeout));
     if (!packet || packet->empty()) break;
     lease->touch();
     count(1);

@@ -5,21 +5,28 @@
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/udp.hpp>
-#include <boost/asio/read.hpp>
-#include <boost/asio/write.hpp>
 
 #include "skiff/lib/base/text.hpp"
-#include "skiff/lib/linux/resolv_conf.hpp"
+#include "skiff/node/dns/framing.hpp"
 
 namespace skiff::dns {
 namespace {
 
 using boost::system::error_code;
 
-constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 s
+// Stub resolvers wait 5 s, and then once more. The last server gets both periods, because it may
+// itself be waiting for a silent one, as the supervisor of a local cluster does.
+constexpr Duration kTimeout = 4s, kLastTimeout = 10s;
+constexpr Duration kSilentTimeout = 1500ms;
 constexpr std::size_t kMaxAttempts = 3;
 
 Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
+
+// As in glibc's resolver.
+bool asks_for_next_server(Rcode rcode) {
+  return rcode == Rcode::server_failure || rcode == Rcode::refused ||
+         rcode == Rcode::not_implemented;
+}
 
 // Datagrams can be spoofed, so accept only a response that matches the query.
 bool matches_query(const Message& m, const QueryKey& key, std::uint16_t id) {
@@ -31,7 +38,7 @@ bool matches_query(const Message& m, const QueryKey& key, std::uint16_t id) {
 Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::string packet,
                                 QueryKey key, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);
-  const asio::ip::udp::endpoint to(address_of(server), server.port);
+  const asio::ip::udp::endpoint to = endpoint_of(server);
   error_code ec;
   socket.open(to.protocol(), ec);
   if (!ec) socket.connect(to, ec);
@@ -53,19 +60,9 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
   const asio::ip::tcp::endpoint to(address_of(server), server.port);
   co_await socket.async_connect(to, error_into(ec));
   if (ec) co_return socket_error(ec);
-  std::string framed;
-  append_u16(framed, static_cast<std::uint16_t>(packet.size()));
-  framed += packet;
-  co_await asio::async_write(socket, asio::buffer(framed), error_into(ec));
-  if (ec) co_return socket_error(ec);
-  std::string received(2, '\0');
-  co_await asio::async_read(socket, asio::buffer(received), error_into(ec));
-  if (ec) co_return socket_error(ec);
-  const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(received[0])) << 8U |
-                           static_cast<unsigned char>(received[1]);
-  received.assign(size, '\0');
-  co_await asio::async_read(socket, asio::buffer(received), error_into(ec));
-  if (ec) co_return socket_error(ec);
+  std::string received;
+  if (co_await write_framed(&socket, std::move(packet)))
+    received = co_await read_framed(&socket, kMaxMessage);
   SKIFF_CO_TRY(auto message, parse_message(received));
   if (!matches_query(message, key, id)) {
     co_return unavailable("DNS: the response does not match the query");
@@ -80,30 +77,52 @@ asio::ip::address address_of(const Nameserver& server) {
   return asio::ip::address_v4(server.address.v4_value());
 }
 
-std::optional<std::vector<Nameserver>> read_nameservers(
-    const std::string& resolv_conf, const std::vector<netlink::IpAddress>& own_addresses) {
-  const sys::ResolvConf conf =
-      resolv_conf.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(resolv_conf);
-  if (conf.servers.empty()) return std::nullopt;
+std::vector<Nameserver> nameservers_of(const sys::ResolvConf& conf) {
   std::vector<Nameserver> servers;
   for (std::string_view text : conf.servers) {
     const auto address = netlink::IpAddress::parse(next_token(text, '%'));
-    if (!address || std::ranges::find(own_addresses, *address) != own_addresses.end()) continue;
+    if (!address) continue;
     const unsigned named = text.empty() ? 0 : ::if_nametoindex(std::string(text).c_str());
     servers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
   }
   return servers;
 }
 
-void Upstream::set_host_servers(std::vector<Nameserver> servers) {
-  if (servers != host_servers_) preferred_ = 0;
-  host_servers_ = std::move(servers);
+std::optional<std::vector<Nameserver>> read_nameservers(
+    const std::string& resolv_conf, const std::vector<netlink::IpAddress>& own_addresses) {
+  const sys::ResolvConf conf =
+      resolv_conf.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(resolv_conf);
+  if (conf.servers.empty()) return std::nullopt;
+  std::vector<Nameserver> servers = nameservers_of(conf);
+  std::erase_if(servers, [&](const Nameserver& server) {
+    return std::ranges::count(own_addresses, server.address) != 0;
+  });
+  return servers;
 }
 
-Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,
+std::vector<Upstream::Attempt> Upstream::plan_attempts(std::span<const Nameserver> servers,
+                                                       std::string_view packet) {
+  std::vector<Attempt> attempts, silent;
+  for (const Nameserver& server : servers.first(std::min(servers.size(), kMaxAttempts))) {
+    if (silent_.check(server, packet)) {
+      silent.push_back({server, kSilentTimeout});
+    } else {
+      attempts.push_back({server, kTimeout});
+    }
+  }
+  if (!attempts.empty()) attempts.back().timeout = kLastTimeout;
+  std::ranges::copy(silent, std::back_inserter(attempts));
+  return attempts;
+}
+
+Task<Result<Message>> Upstream::query_server(Attempt attempt, std::string packet, QueryKey key,
                                              std::uint16_t id) {
-  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS",
+  const Nameserver& server = attempt.server;
+  const TimePoint sent = env_.clock->now();
+  Result<Message> answer = co_await with_timeout(*env_.clock, attempt.timeout, "DNS",
                                                  query_udp(env_.executor, server, packet, key, id));
+  if (answer) silent_.record_response(server);
+  if (!answer && env_.clock->now() - sent >= kSilentTimeout) silent_.record_silence(server, sent);
   if (!answer || !answer->truncated) co_return answer;
   Result<Message> complete = co_await with_timeout(
       *env_.clock, kTimeout, "DNS", query_tcp(env_.executor, server, packet, key, id));
@@ -123,16 +142,11 @@ Task<Result<Message>> Upstream::exchange(QueryKey key) {
                                           : settings_.servers.empty() ? host_servers_
                                                                       : settings_.servers;
   const bool from_resolv_conf = servers == host_servers_;
-  const std::size_t first = from_resolv_conf ? preferred_ : 0;
   Result<Message> answer = unavailable("DNS: no upstream server is configured");
-  for (std::size_t i = 0; i < std::min(servers.size(), kMaxAttempts); ++i) {
-    const std::size_t index = (first + i) % servers.size();
-    answer = co_await query_server(servers[index], packet, key, query.id);
-    const bool useful =
-        answer && answer->rcode != Rcode::server_failure && answer->rcode != Rcode::refused;
-    if (!useful) continue;
-    if (from_resolv_conf && index < host_servers_.size()) preferred_ = index;
-    break;
+  for (const Attempt& attempt : plan_attempts(servers, packet)) {
+    Result<Message> result = co_await query_server(attempt, packet, key, query.id);
+    if (result || !answer) answer = std::move(result);
+    if (answer && !asks_for_next_server(answer->rcode)) break;
   }
   if (from_resolv_conf && !answer) on_failure_();
   co_return answer;

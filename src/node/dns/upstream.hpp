@@ -9,9 +9,11 @@
 
 #include "cache.hpp"
 #include "config.hpp"
+#include "silent_servers.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
 
 namespace skiff::dns {
 
@@ -36,6 +38,8 @@ struct Settings {
   std::optional<Name> rewrite(const Name& name) const;
 };
 
+std::vector<Nameserver> nameservers_of(const sys::ResolvConf& conf);
+
 // The nameservers that a resolv.conf lists, or that of the host for "". Leaves out `own_addresses`,
 // to prevent loops. Returns nullopt if it lists none at all. Blocks.
 std::optional<std::vector<Nameserver>> read_nameservers(
@@ -46,25 +50,31 @@ class Upstream {
   // `on_failure` is called when none of the host's nameservers has answered a query.
   explicit Upstream(
       Env env, std::function<void()> on_failure = [] {})
-      : env_(env), on_failure_(std::move(on_failure)) {}
+      : env_(env), on_failure_(std::move(on_failure)), silent_(env) {}
 
-  // Returns the first response other than SERVFAIL or REFUSED, or else the last result. Tries the
-  // last successful nameserver first. Fails if none responds.
+  // Asks the nameservers in their order, as the host does, because only the first may know internal
+  // names. Silent ones come last. Returns the first answer, or else the last refusal or failure.
+  // Fails if none responds.
   Task<Result<Message>> exchange(QueryKey key);
 
-  void set_host_servers(std::vector<Nameserver> servers);
+  void set_host_servers(std::vector<Nameserver> servers) { host_servers_ = std::move(servers); }
   void configure(Settings settings) { settings_ = std::move(settings); }
   const Settings& settings() const { return settings_; }
 
  private:
-  Task<Result<Message>> query_server(Nameserver server, std::string packet, QueryKey key,
+  struct Attempt {
+    Nameserver server;
+    Duration timeout;
+  };
+  std::vector<Attempt> plan_attempts(std::span<const Nameserver> servers, std::string_view packet);
+  Task<Result<Message>> query_server(Attempt attempt, std::string packet, QueryKey key,
                                      std::uint16_t id);
 
   Env env_;
   std::function<void()> on_failure_;
   Settings settings_;
   std::vector<Nameserver> host_servers_;  // from resolv.conf
-  std::size_t preferred_ = 0;             // index of the one that answered last
+  SilentServers silent_;
 };
 
 }  // namespace skiff::dns

@@ -1,13 +1,16 @@
-// For a program that relays DNS queries, and answers or corrects a few itself. IPv4 only. Pure.
+// For a program that relays DNS queries, and answers or corrects a few itself. IPv4 only.
 #pragma once
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "skiff/lib/base/env.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/lib/linux/resolv_conf.hpp"
 
 namespace skiff::dns {
 
@@ -27,5 +30,29 @@ std::string respond_with(std::string_view query, const std::vector<netlink::IpAd
 // Returns `response` with `to` in place of the address `from`.
 std::string replace_address(std::string response, const netlink::IpAddress& from,
                             const netlink::IpAddress& to);
+
+// Whether `response` has an answer for its name, which may be that it has no record of that type.
+bool name_exists(std::string_view response);
+
+// Returns `response` in the size that the sender of `query` accepts as a datagram.
+std::string fit_datagram(std::string_view query, std::string response);
+
+class Upstream;
+
+// Asks nameservers by the same rules as cluster DNS. Use only on the strand of `env`.
+class Relay {
+ public:
+  explicit Relay(Env env);
+  ~Relay();
+  Relay(const Relay&) = delete;
+  Relay& operator=(const Relay&) = delete;
+
+  // Returns the whole response to a valid query. That is a refusal if no nameserver of `conf` can
+  // be asked, and a server failure if none responds.
+  Task<std::string> forward(std::string query, sys::ResolvConf conf);
+
+ private:
+  std::unique_ptr<Upstream> upstream_;
+};
 
 }  // namespace skiff::dns

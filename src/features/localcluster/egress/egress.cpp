@@ -7,8 +7,6 @@
 #include "egress/node_sockets.hpp"
 #include "network/cluster_network.hpp"
 #include "ports/owner_ports.hpp"
-#include "skiff/lib/base/files.hpp"
-#include "skiff/lib/linux/resolv_conf.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::localcluster {
@@ -17,21 +15,7 @@ namespace {
 using asio::ip::tcp;
 using asio::ip::udp;
 
-constexpr std::uint16_t kDnsPort = 53;
-constexpr std::size_t kMaxQueries = 1000;     // in flight; further ones are dropped
 constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones must retransmit
-
-// Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
-std::vector<asio::ip::address> resolvers() {
-  const std::string text = files::read_or_empty("/etc/resolv.conf");
-  std::vector<asio::ip::address> out;
-  for (const std::string& server : sys::parse_resolv_conf(text).servers) {
-    boost::system::error_code ec;
-    const auto address = asio::ip::make_address(server, ec);
-    if (!ec) out.push_back(address);
-  }
-  return out;
-}
 
 // Returns the connection's original destination, before it was redirected here.
 std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
@@ -60,22 +44,19 @@ EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwa
                          std::uint16_t registry_port)
     : env_(env),
       forwarder_(forwarder),
+      dns_(env, init_client),
       egress_listener_(env.executor, tcp::v4(), init_client.egress_listener()),
-      dns_tcp_listener_(env.executor, tcp::v4(), init_client.dns_tcp_listener()),
-      dns_udp_socket_(env.executor, udp::v4(), init_client.dns_udp_socket()),
       gate_(env.executor, init_client.syn_socket()),
       registry_port_(registry_port),
       handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
-      query_shares_(kMaxQueries, Shares::WhenLargest::refuse),
       admitted_(env.executor),
       tasks_(env.executor) {}
 
 void EgressProxy::start() {
   tasks_.spawn("handshakes", receive_syns());
   tasks_.spawn("expired handshakes", expire_handshakes());
-  tasks_.spawn("connections out", accept(&egress_listener_, false));
-  tasks_.spawn("DNS over TCP", accept(&dns_tcp_listener_, true));
-  tasks_.spawn("DNS over UDP", serve_dns());
+  tasks_.spawn("connections out", accept());
+  dns_.start(tasks_);
 }
 
 Task<void> EgressProxy::stop() {
@@ -135,8 +116,13 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint from, 
   if (cluster_network().range().contains(IpAddress::v4(to.address().to_v4().to_uint())))
     co_return std::nullopt;
   std::optional<tcp::endpoint> forwarded;
-  bool restricted = (address == kHostAddress || address == kHostLoopbackAddress) &&
-                    !host_ports_.contains(to.port());
+  const bool to_host = address == kHostAddress || address == kHostLoopbackAddress;
+  if (to_host && !host_ports_.contains(to.port()) &&
+      std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
+    to.port(registry_port_);
+  }
+  const bool to_registry = to_host && to.port() == registry_port_;
+  bool restricted = to_host && !to_registry && !host_ports_.contains(to.port());
   // The node itself pulls from any port that an image, a mirror or a proxy names.
   if (restricted && address == kHostLoopbackAddress)
     restricted = !co_await env_.blocking->run([from, to] { return is_socket_of_node(from, to); });
@@ -148,14 +134,10 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint from, 
     }
     co_return std::nullopt;
   }
-  if (address == kHostLoopbackAddress &&
-      std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
-    to.port(registry_port_);
-  }
   std::vector<tcp::endpoint> candidates;
   if (forwarded) {
     candidates.push_back(*forwarded);
-  } else if (address == kHostAddress || address == kHostLoopbackAddress) {
+  } else if (to_host) {
     candidates.emplace_back(asio::ip::address_v4::loopback(), to.port());
     candidates.emplace_back(asio::ip::address_v6::loopback(), to.port());
   } else if (!to.address().is_loopback() && !to.address().is_unspecified()) {
@@ -164,8 +146,7 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint from, 
   for (const tcp::endpoint& candidate : candidates) {
     TcpSocket outside(env_.executor);
     boost::system::error_code ec;
-    if ((address == kHostLoopbackAddress && to.port() == registry_port_) ||
-        is_container_address(env_.executor, candidate)) {
+    if (to_registry || is_container_address(env_.executor, candidate)) {
       outside.open(candidate.protocol(), ec);
       if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
       if (ec) break;
@@ -177,17 +158,13 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint from, 
   co_return std::nullopt;
 }
 
-Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
+Task<void> EgressProxy::accept() {
   for (;;) {
     boost::system::error_code ec;
-    TcpSocket socket = co_await listener->async_accept(error_into(ec));
+    TcpSocket socket = co_await egress_listener_.async_accept(error_into(ec));
     if (ec == asio::error::operation_aborted || stopping_) co_return;
     if (ec) {  // too many open files: some will close
       co_await env_.clock->sleep_for(100ms);
-      continue;
-    }
-    if (is_dns) {
-      tasks_.spawn("DNS connection", forward_tcp_query(std::move(socket)));
       continue;
     }
     const Flow flow(socket.remote_endpoint(ec),
@@ -207,71 +184,6 @@ Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
     relay(tasks_, std::move(socket), std::move(*it->second.outside));
     handshakes_.erase(it);
   }
-}
-
-Task<void> EgressProxy::forward_tcp_query(TcpSocket inside) {
-  const auto servers = resolvers();
-  if (servers.empty()) co_return;
-  TcpSocket outside(env_.executor);
-  boost::system::error_code ec;
-  const tcp::endpoint to(servers[0], kDnsPort);
-  co_await outside.async_connect(to, error_into(ec));
-  if (!ec && !stopping_) relay(tasks_, std::move(inside), std::move(outside));
-}
-
-Task<void> EgressProxy::serve_dns() {
-  constexpr std::size_t kMaxQueryBytes = 4096;
-  std::string buffer(kMaxQueryBytes, '\0');
-  for (;;) {
-    udp::endpoint from;
-    boost::system::error_code ec;
-    const std::size_t n =
-        co_await dns_udp_socket_.async_receive_from(asio::buffer(buffer), from, error_into(ec));
-    if (ec == asio::error::operation_aborted) co_return;
-    if (ec) continue;
-    if (const auto answer = names_.answer(std::string_view(buffer).substr(0, n))) {
-      dns_udp_socket_.send_to(asio::buffer(*answer), from, 0, ec);
-      continue;
-    }
-    Shares::Lease lease = query_shares_.acquire(from.address().to_string());
-    if (!lease) continue;
-    tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from, std::move(lease)));
-  }
-}
-
-Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Shares::Lease lease) {
-  constexpr Duration kTimeout = 2s;
-  bool offline = true;
-  for (const auto& server : resolvers()) {
-    const udp::endpoint to(server, kDnsPort);
-    udp::socket socket(env_.executor, to.protocol());
-    boost::system::error_code ec;
-    socket.connect(to, ec);
-    if (!ec) socket.send(asio::buffer(query), 0, ec);
-    if (ec) continue;
-    auto receive_response = [](udp::socket* s) -> Task<std::string> {
-      std::string text(64 * 1024, '\0');
-      boost::system::error_code failed;
-      const std::size_t n = co_await s->async_receive(asio::buffer(text), error_into(failed));
-      text.resize(failed ? 0 : n);
-      co_return text;
-    };
-    const auto text = co_await race_for(receive_response(&socket),
-                                        race(env_.clock->sleep_for(kTimeout), lease.revoked()));
-    if (!lease) co_return;
-    if (!text) offline = false;
-    if (!text || text->empty()) continue;
-    const std::string translated = HostNames::translate(*text);
-    dns_udp_socket_.send_to(asio::buffer(translated), from, 0, ec);
-    co_return;
-  }
-  if (!offline || !dns::queried_name(query)) co_return;
-  // Like programs on the host, pods need not wait for a timeout if no nameserver can be asked.
-  constexpr char kRecursionAvailableAndRefused = '\x85';
-  std::string refusal = dns::respond_with(query, {});
-  refusal[3] = kRecursionAvailableAndRefused;
-  boost::system::error_code ignored;
-  dns_udp_socket_.send_to(asio::buffer(refusal), from, 0, ignored);
 }
 
 }  // namespace skiff::localcluster

@@ -19,6 +19,11 @@ using netlink::Prefix;
 
 constexpr const char* kHostsFile = "/etc/hosts";
 
+// The engine of a container may give kDockerHostName to the machine that it runs on.
+bool is_in_container() {
+  return ::access("/.dockerenv", F_OK) == 0 || ::access("/run/.containerenv", F_OK) == 0;
+}
+
 dns::HostAddresses read_hosts_file() {
   constexpr std::size_t kMaxBytes = 64U << 20U;  // block lists are long
   return dns::parse_hosts_file(files::read_or_empty(kHostsFile, kMaxBytes));
@@ -66,6 +71,7 @@ std::vector<IpAddress> HostNames::addresses_of(const std::string& name) const {
   const IpAddress host = *IpAddress::parse(kHostAddress);
   if (name == kHostName || name.ends_with(".localhost")) return {host};
   const auto found = hosts_.find(name);
+  if (found == hosts_.end() && name == kDockerHostName && !is_in_container()) return {host};
   if (found == hosts_.end() || name == "localhost") return {};
   std::vector<IpAddress> out;
   for (const IpAddress& listed : found->second) {
@@ -99,9 +105,11 @@ std::optional<std::string> HostNames::answer(std::string_view query) {
   return std::nullopt;
 }
 
-std::string HostNames::translate(std::string response) {
-  return dns::replace_address(std::move(response), *IpAddress::parse("127.0.0.1"),
-                              *IpAddress::parse(kHostAddress));
+std::string HostNames::translate(std::string_view query, std::string response) {
+  const IpAddress host = *IpAddress::parse(kHostAddress);
+  if (dns::queried_name(query) == kDockerHostName && !dns::name_exists(response))
+    return dns::respond_with(query, {host});
+  return dns::replace_address(std::move(response), *IpAddress::parse("127.0.0.1"), host);
 }
 
 Result<void> update_node_resolv_conf(const LocalCluster& cluster,

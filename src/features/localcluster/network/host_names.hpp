@@ -13,13 +13,16 @@
 
 namespace skiff::localcluster {
 
+// Another name for kHostName, unless the host or its container engine defines it.
+inline constexpr const char* kDockerHostName = "host.docker.internal";
+
 class HostNames {
  public:
   // The response to a DNS query that the host would answer without its name servers: from
   // /etc/hosts, as it is now, or for a name below localhost.
   std::optional<std::string> answer(std::string_view query);
   // Corrects a response of the host's name servers, such as one for NAME.127.0.0.1.nip.io.
-  static std::string translate(std::string response);
+  static std::string translate(std::string_view query, std::string response);
 
  private:
   std::vector<netlink::IpAddress> addresses_of(const std::string& name) const;
