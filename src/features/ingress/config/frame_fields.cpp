@@ -161,7 +161,13 @@ void json_fields(api::JsonFields& f, ConfigFrame& frame) {
   f("routes", frame.routes);
   f.omit_empty("more", frame.more);
   f.omit_empty("listeners", frame.listeners);
+  f("movedPorts", frame.moved_ports);
   f.omit_empty("log", frame.log);
+}
+
+void json_fields(api::JsonFields& f, MovedPort& port) {
+  f("inCluster", port.in_cluster);
+  f("onHost", port.on_host);
 }
 
 void json_fields(api::JsonFields& f, ShortageReport& report) {

@@ -7,6 +7,13 @@
 
 namespace skiff::ingress {
 
+// A port of a local cluster that has another number on the host.
+struct MovedPort {
+  std::uint16_t in_cluster = 0, on_host = 0;
+  bool operator==(const MovedPort&) const = default;
+};
+void json_fields(api::JsonFields& f, MovedPort& port);
+
 // A frame has one of these groups of members.
 struct ConfigFrame {
   std::optional<std::vector<ServerIdentity>> identities;  // all of them
@@ -22,6 +29,8 @@ struct ConfigFrame {
   std::optional<std::vector<Route>> routes;
   bool more = false;                       // further routes follow
   std::vector<GatewayListener> listeners;  // of all Gateways, with the last routes
+
+  std::optional<std::vector<MovedPort>> moved_ports;  // all of them
 
   bool log = false;  // with the file for the access log, or none to turn it off
 };

@@ -51,7 +51,25 @@ bool PortPublisher::yields_ports() const {
   return nodes_.get("", node_name_)->labels().contains(wellknown::kLocalCluster);
 }
 
-void PortPublisher::on_new_user(std::function<void()> changed) {
+std::vector<MovedPort> PortPublisher::moved_ports(WebPorts web) const {
+  const auto node = nodes_.get("", node_name_);
+  const Result<api::Value> forwarded =
+      api::parse_json(node->annotations()[wellknown::kForwardedPorts]);
+  if (!forwarded) return {};
+  std::vector<MovedPort> moved;
+  for (const auto& [name, value] : forwarded->members()) {
+    const std::string_view key = name;
+    std::optional<std::uint16_t> port;
+    if (key == "http") port = web.http;
+    if (key == "https") port = web.https;
+    if (key.starts_with("TCP/")) port = parse_integer<std::uint16_t>(key.substr(4));
+    const auto on_host = static_cast<std::uint16_t>(value.as_int());
+    if (port && *port != on_host) moved.push_back({*port, on_host});
+  }
+  return moved;
+}
+
+void PortPublisher::on_change(std::function<void()> changed) {
   pods_.add_handler([this, changed](const auto& before, const auto& now) {
     if (yields_ports() && controllers::host_ports_of(*before) != controllers::host_ports_of(*now))
       changed();
@@ -61,7 +79,11 @@ void PortPublisher::on_new_user(std::function<void()> changed) {
     if (yields_ports() && !controllers::direct_ports_on(*now, *node).empty()) changed();
   });
   nodes_.add_handler([this, changed](const auto& before, const auto& now) {
-    if (!before && now->name() == node_name_ && yields_ports()) changed();
+    if (now->name() != node_name_ || !yields_ports()) return;
+    const auto forwarded = [](const auto& node) {
+      return node->annotations()[wellknown::kForwardedPorts];
+    };
+    if (!before || forwarded(before) != forwarded(now)) changed();
   });
 }
 

@@ -7,6 +7,7 @@
 
 #include <set>
 
+#include "config/frames.hpp"
 #include "skiff/api/controller/node_annotator.hpp"
 #include "skiff/features/ingress/proxy_ports.hpp"
 
@@ -25,8 +26,11 @@ class PortPublisher final : public controllers::Controller {
   std::string user_of(std::uint16_t port) const;
   // Whether the proxy must close an open port that has a user_of().
   bool yields_ports() const;
-  // Calls `changed` when a port may have got such a user. Call before the factory's start().
-  void on_new_user(std::function<void()> changed);
+  // The ports that have other numbers on the host of a local cluster.
+  std::vector<MovedPort> moved_ports(WebPorts web) const;
+  // Calls `changed` when a port may have got such a user, or has moved. Call before the factory's
+  // start().
+  void on_change(std::function<void()> changed);
 
   void start(TaskGroup& group) override;
   void set(std::vector<ProxyPort> ports);

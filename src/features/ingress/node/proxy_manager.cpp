@@ -61,7 +61,7 @@ struct ProxyManager final : controllers::Controller {
                       [this](const api::Value& report) { config.report_shortage(report); }}) {
     if (options.node_name.empty()) return;
     publisher.emplace(env, client, informers, options.node_name);
-    publisher->on_new_user([this] {
+    publisher->on_change([this] {
       check_ports = true;
       wakeup.notify_all();
     });
@@ -149,8 +149,10 @@ struct ProxyManager final : controllers::Controller {
     if (*is_new) {
       reopen_log = true;
       config.forget_sent();
+      sent_moved_ports.reset();
     }
     if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
+    SKIFF_CO_CHECK(co_await send_moved_ports());
     SKIFF_CO_CHECK(
         co_await config.send_changes([this](ConfigFrame frame) { return send(std::move(frame)); }));
     co_return co_await serve_ports();
@@ -198,6 +200,15 @@ struct ProxyManager final : controllers::Controller {
     co_return Result<void>{};
   }
 
+  Task<Result<void>> send_moved_ports() {
+    if (!publisher) co_return Result<void>{};
+    std::vector<MovedPort> ports = publisher->moved_ports({options.http_port, options.https_port});
+    if (ports == sent_moved_ports) co_return Result<void>{};
+    SKIFF_CO_CHECK(co_await send(ConfigFrame{.moved_ports = ports}));
+    sent_moved_ports = std::move(ports);
+    co_return Result<void>{};
+  }
+
   Task<Result<void>> send_log() {
     reopen_log = false;
     Result<UniqueFd> fd = UniqueFd();
@@ -233,6 +244,7 @@ struct ProxyManager final : controllers::Controller {
   bool check_ports = false;
   std::vector<ProxyPort> proxy_ports;
   std::optional<PortPublisher> publisher;
+  std::optional<std::vector<MovedPort>> sent_moved_ports;
   std::string logged_error;
 };
 

@@ -23,13 +23,11 @@ std::string request_variable(std::string_view name, const http::Request& request
   if (name == "is_args") return arguments_of(request).empty() ? "" : "?";
   if (name == "request_method") return http::percent_encode(request.method_name);
   if (name == "remote_addr") return request.connection->peer_address;
-  if (name == "server_port") return fmt::to_string(request.connection->local_port);
+  if (name == "server_port") return fmt::to_string(client_port(request));
   // The router ignores what follows the host name, so only a valid port is passed on.
   const std::string_view authority = request.headers.get("Host");
   const std::string host = http::percent_encode(host_name(authority), "[]:");
-  const std::size_t colon = authority.rfind(':');
-  if (name == "host" || colon == authority.npos) return host;
-  const auto port = parse_integer<std::uint16_t>(authority.substr(colon + 1));
+  const auto port = name == "host" ? std::nullopt : port_in(authority);
   return port ? fmt::format("{}:{}", host, *port) : host;
 }
 

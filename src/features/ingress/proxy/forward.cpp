@@ -147,7 +147,10 @@ void Forwarder::respond(RequestState* state, DirectResponse direct) {
   state->log_entry.bytes = text.size();
   state->responded = true;
   http::Response response = http::Response::text(direct.status, std::move(text));
-  for (auto& [name, value] : direct.headers) response.headers.add(name, std::move(value));
+  for (auto& [name, value] : direct.headers) {
+    if (name == "Location") value = with_moved_port(std::move(value), state->request, moved_ports_);
+    response.headers.add(name, std::move(value));
+  }
   apply_changes(state->admission.to_client, response.headers);
   state->exchange->respond(std::move(response));
 }

@@ -10,6 +10,7 @@
 #include "proxy/response_timeouts.hpp"
 #include "proxy/route_slots.hpp"
 #include "routing/backends.hpp"
+#include "routing/moved_ports.hpp"
 #include "routing/routing.hpp"
 #include "skiff/lib/base/shares.hpp"
 #include "skiff/lib/http/tls_routing.hpp"
@@ -30,6 +31,7 @@ class Forwarder final : public http::BodyHandler, public http::TlsRouter {
   GatewayTls& gateway_tls() noexcept { return gateway_tls_; }
   AccessLog& log() noexcept { return log_; }
   ResponseTimeouts& timeouts() noexcept { return timeouts_; }
+  void set_moved_ports(std::vector<MovedPort> ports) { moved_ports_ = std::move(ports); }
 
   // Short bodies are buffered to allow retries; longer ones are streamed.
   bool reads_body(const http::Request& header) override;
@@ -79,6 +81,7 @@ class Forwarder final : public http::BodyHandler, public http::TlsRouter {
   Routing routing_;
   GatewayTls gateway_tls_;
   http::Dialer dialer_;
+  std::vector<MovedPort> moved_ports_;
 };
 
 }  // namespace skiff::ingress

@@ -99,6 +99,7 @@ class Proxy final : public serving::Service {
     forwarder_.backends().update(v.pools);
     forwarder_.policies().update(v.policies);
     forwarder_.gateway_tls().update(v.tls_settings);
+    if (v.moved_ports) forwarder_.set_moved_ports(std::move(*v.moved_ports));
     if (v.identities) {
       identities_ = std::move(*v.identities);
       certificate_requests_ = std::move(v.certificate_requests);

@@ -66,12 +66,6 @@ std::size_t hops_of(const http::Request& request) {
   return hops;
 }
 
-// Clients reach a Gateway's own port through its Service, which has the listener's port.
-std::uint16_t port_for_client(const http::Request& request, const Route& route) {
-  const std::uint16_t port = request.connection->local_port;
-  return route.listener && is_own_port(port) ? route.listener_port : port;
-}
-
 // A replacement is written as in a URL, so its escapes are kept. Without a leading slash, it would
 // become part of a redirect's host.
 std::string replacement_path(const PathChange& change) {
@@ -121,6 +115,16 @@ std::string matched_path(const http::Request& request, const Route& route) {
 
 bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
 
+std::optional<std::uint16_t> port_in(std::string_view authority) {
+  const std::size_t colon = authority.rfind(':');
+  if (colon == std::string_view::npos) return std::nullopt;
+  return parse_integer<std::uint16_t>(authority.substr(colon + 1));
+}
+
+std::uint16_t client_port(const http::Request& request) {
+  return port_in(request.headers.get("Host")).value_or(over_tls(request) ? 443 : 80);
+}
+
 std::optional<std::uint64_t> content_length(const http::Headers& headers) {
   return parse_integer<std::uint64_t>(headers.get("Content-Length"));
 }
@@ -165,7 +169,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   const std::string host(request.headers.get("Host"));
   out.add("X-Forwarded-For", from.peer_address);
   out.add("X-Forwarded-Host", host);
-  out.add("X-Forwarded-Port", fmt::to_string(port_for_client(request, route)));
+  out.add("X-Forwarded-Port", fmt::to_string(client_port(request)));
   out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
   out.add("X-Real-IP", from.peer_address);
   if (!route.new_host.empty()) out.set("Host", route.new_host);
@@ -202,7 +206,8 @@ std::string redirect_url(const http::Request& request, const Route& route) {
       !to.scheme.empty() ? to.scheme : std::string(over_tls(request) ? "https" : "http");
   std::uint16_t port = to.port;
   // A new scheme implies its default port; otherwise keep the current port.
-  if (port == 0 && to.scheme.empty()) port = port_for_client(request, route);
+  if (port == 0 && to.scheme.empty())
+    port = port_in(request.headers.get("Host")).value_or(route.listener_port);
   std::string url = scheme + "://";
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
   const std::uint16_t default_port = scheme == "https" ? 443 : 80;

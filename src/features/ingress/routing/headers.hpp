@@ -10,6 +10,9 @@ namespace skiff::ingress {
 inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 
 bool over_tls(const http::Request& request);
+std::optional<std::uint16_t> port_in(std::string_view authority);
+// The port in the client's URL. Behind a forwarded port or a Service, the proxy has another.
+std::uint16_t client_port(const http::Request& request);
 std::optional<std::uint64_t> content_length(const http::Headers& headers);  // Content-Length
 
 // Removes, then sets, then adds. Removing or setting a header also removes its other spellings
