@@ -114,6 +114,13 @@ std::string missing_history_note(std::int64_t compacted) {
       compacted);
 }
 
+static bool is_local_time_utc(WallTime time) {
+  const std::time_t seconds =
+      std::chrono::duration_cast<std::chrono::seconds>(time.time_since_epoch()).count();
+  std::tm local{};
+  return ::localtime_r(&seconds, &local) != nullptr && local.tm_gmtoff == 0;
+}
+
 Result<TimeSpan> parse_past_time(const std::string& text, WallTime now) {
   const bool as_shown = text.size() > 10 && text[10] == ' ';
   const std::string bare =
@@ -127,6 +134,11 @@ Result<TimeSpan> parse_past_time(const std::string& text, WallTime now) {
     return bad_request(
         "expected an age such as 10m or 2h, an RFC 3339 time, or a time in UTC "
         "as skiff history shows it");
+  }
+  if (as_shown && bare == text && !is_local_time_utc(*time)) {
+    return bad_request(
+        "that time names no zone; add UTC, as skiff history shows it, or write it with your "
+        "offset, as in 2027-01-31T09:30:00+01:00");
   }
   if (*time > now) {
     return bad_request("that is in the future; it is " + format_time(now) + " now");
