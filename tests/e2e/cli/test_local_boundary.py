@@ -100,10 +100,10 @@ def test_the_registry_refuses_browsers_and_relays(ports, name, value):
     assert request(ports["registry"], "/v2/", **{name: value}).status == 403
 
 
-def test_the_cluster_can_pull_but_not_push(api, ports):
-    url = f"http://host.localhost:{ports['registry']}"
+def test_pods_cannot_prune_or_expose_the_registry(api, ports):
+    url = f"http://host.skiff.internal:{ports['registry']}"
     assert on_node(api, f"wget -qO- {url}/v2/") == "{}"
-    assert "403" in on_node(api, f"wget -qO- --post-data= {url}{UPLOADS}")
+    assert "403" in on_node(api, f"wget -qO- --post-data= {url}/prune?all=true")
     api.create(*external("registry", "host.skiff.internal", ports["registry"], {"upstream-vhost": "localhost"}))
     wait_for("the refusal", lambda: fetch(ports["ingress"], UPLOADS, "POST", Host="registry") == 403)
 

@@ -182,7 +182,9 @@ Task<Result<void>> remove_node(Env env, LocalCluster cluster, client::HttpClient
 
 // Tells tools such as Tilt where to push images (KEP-1755).
 Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t port) {
-  const Value hosting = Value::object({{"host", fmt::format("localhost:{}", port)}});
+  const Value hosting =
+      Value::object({{"host", fmt::format("localhost:{}", port)},
+                     {"hostFromClusterNetwork", fmt::format("{}:{}", kHostName, port)}});
   api::Document<api::corev1::ConfigMap> map;
   map.edit().metadata().set_name("local-registry-hosting");
   map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));

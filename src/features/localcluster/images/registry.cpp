@@ -9,6 +9,8 @@
 #include <set>
 #include <string>
 
+#include "images/registry_lists.hpp"
+#include "network/host_names.hpp"
 #include "ports/host_ports.hpp"
 #include "ports/owner_ports.hpp"
 #include "skiff/api/value.hpp"
@@ -26,7 +28,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::uint64_t kMaxBlobBytes = 16ULL << 30U;
 constexpr std::size_t kMaxUploads = 256;  // the oldest unfinished one is dropped
 constexpr std::size_t kBlobChunk = 1U << 20U;
 
@@ -79,7 +80,7 @@ Result<std::int64_t> prune_registry(const std::string& directory, BlobNames root
   // In this order, an interruption leaves no tag or manifest without its content.
   std::vector<std::string> paths;
   for (const auto& [file, manifest] : tags) {
-    if (!kept.contains(manifest)) paths.push_back("/tags/" + file);
+    if (!kept.contains(manifest)) paths.insert(paths.end(), {"/tags/" + file, "/names/" + file});
   }
   std::int64_t count = 0;
   for (const std::string& name : manifests) {
@@ -150,6 +151,7 @@ http::Response created(const std::string& location, const std::string& hex) {
 
 http::Response registry_error(const Error& error, const std::string& kind) {
   const std::string subject = kind == "manifests" ? "MANIFEST"
+                              : kind == "tags"    ? "NAME"
                               : kind == "blobs"   ? "BLOB"
                                                   : "BLOB_UPLOAD";
   std::pair<int, std::string> reply = {500, "UNKNOWN"};
@@ -178,11 +180,12 @@ Result<void> check_not_relayed(const http::Request& request) {
   if (headers.has("Origin") || (!site.empty() && site != "none")) {
     return Error{Code::forbidden, "web pages cannot use this registry"};
   }
-  if (headers.has("X-Forwarded-For") || headers.has("Forwarded") || headers.has("Via")) {
+  if (headers.has("X-Forwarded-For") || headers.has("Forwarded") || headers.has("Via") ||
+      headers.has("CDN-Loop")) {
     return Error{Code::forbidden, "this registry cannot be used through a proxy"};
   }
-  if (request.connection->peer_address == kRelayedFromNodes && !is_read(request.method)) {
-    return Error{Code::forbidden, "nodes can only pull from this registry"};
+  if (request.connection->peer_address == kRelayedFromNodes && request.path == "/prune") {
+    return Error{Code::forbidden, "pods cannot prune this registry"};
   }
   return {};
 }
@@ -194,13 +197,16 @@ struct LocalRegistry::Call {
   http::Request request;
   http::Exchange* exchange = nullptr;
   std::string name;
-  std::string kind;  // "manifests", "blobs" or "blobs/uploads"
+  std::string kind;  // "manifests", "blobs", "blobs/uploads" or "tags"
   std::string reference;
 
   std::string location(const char* of) const {
     return "/v2/" + http::percent_encode(name, "/") + "/" + of + "/";
   }
-  std::string tag_file() const { return "/tags/" + pki::sha256_hex(name + ":" + reference); }
+  std::string tagged_name() const { return name + ":" + reference; }
+  std::string file_in(const char* folder) const {
+    return fmt::format("/{}/{}", folder, pki::sha256_hex(tagged_name()));
+  }
 };
 
 LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins,
@@ -242,7 +248,7 @@ Task<void> LocalRegistry::handle(http::Request request, http::Exchange& exchange
   Call call{std::move(request), &exchange};
   const std::string& path = call.request.path;
   const std::string head = path.substr(0, path.rfind('/'));
-  for (const std::string kind : {"manifests", "blobs", "blobs/uploads"}) {
+  for (const std::string kind : {"manifests", "blobs", "blobs/uploads", "tags"}) {
     if (!head.starts_with("/v2/") || !head.substr(4).ends_with("/" + kind)) continue;
     call.name = head.substr(4, head.size() - 5 - kind.size());
     call.kind = kind;
@@ -261,7 +267,7 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
   std::string_view authority = call->request.headers.get("Host");
   const std::string_view host = next_token(authority, ':');
   if (host != "localhost" && host != "127.0.0.1" && !host.ends_with(".localhost") &&
-      host != kHostName) {
+      host != kHostName && host != kDockerHostName) {
     co_return Error{Code::forbidden, "this registry must be addressed as localhost"};
   }
   SKIFF_CO_CHECK(check_not_relayed(call->request));
@@ -289,6 +295,15 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
   }
   if (method == http::Method::post && call->request.path == "/prune")
     co_return co_await prune(call);
+  const bool lists_tags = call->kind == "tags" && call->reference == "list";
+  if (reads && (lists_tags || call->request.path == "/v2/_catalog")) {
+    SKIFF_CO_TRY(http::Response response, co_await env_.blocking->run([&] {
+      return lists_tags ? list_tags(directory_, call->name, call->request)
+                        : list_repositories(directory_, call->request);
+    }));
+    call->exchange->respond(std::move(response));
+    co_return Result<void>();
+  }
   if (call->kind == "blobs/uploads") co_return co_await upload(call);
   if (call->kind == "manifests" && reads) co_return co_await get_manifest(call);
   if (call->kind == "manifests" && method == http::Method::put) {
@@ -298,7 +313,7 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
     co_return co_await get_blob(call, digest_digits(call->reference), "application/octet-stream");
   }
   co_return Error{reads ? Code::not_found : Code::method_not_allowed,
-                  "this registry supports only push and pull"};
+                  "this registry supports only push, pull and lists"};
 }
 
 Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::string type) {
@@ -325,7 +340,7 @@ Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::str
 
 Task<Result<void>> LocalRegistry::get_manifest(Call* call) {
   std::string hex = digest_digits(call->reference);
-  const auto tagged = files::read(directory_ + call->tag_file());
+  const auto tagged = files::read(directory_ + call->file_in("tags"));
   if (hex.empty() && tagged) hex = digest_digits(*tagged);
   const auto type = files::read(directory_ + "/types/" + hex);
   if (hex.empty() || !type) co_return Error{Code::not_found, "manifest unknown"};
@@ -346,7 +361,8 @@ Task<Result<void>> LocalRegistry::put_manifest(Call* call) {
     const std::string_view type = call->request.headers.get("Content-Type");
     SKIFF_CHECK(files::write_private(directory_ + "/types/" + hex, type));
     if (by_digest) return {};
-    return files::write_private(directory_ + call->tag_file(), "sha256:" + hex);
+    SKIFF_CHECK(files::write_private(directory_ + call->file_in("names"), call->tagged_name()));
+    return files::write_private(directory_ + call->file_in("tags"), "sha256:" + hex);
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(store)));
   call->exchange->respond(created(call->location("manifests"), hex));
@@ -385,7 +401,6 @@ Task<Result<std::uint64_t>> LocalRegistry::append_body(Call* call, std::string p
       data += piece;
     }
     size += data.size();
-    if (size > kMaxBlobBytes) co_return Error{Code::too_large, "the blob exceeds 16 GiB"};
     SKIFF_CO_CHECK(
         co_await env_.blocking->run([&] { return files::write_all(fd.get(), data, path); }));
   }

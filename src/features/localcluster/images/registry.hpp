@@ -1,14 +1,15 @@
-// The image registry of a local cluster: push and pull of the OCI distribution-spec v1.1, over
-// plain HTTP on localhost. Listing and deletion are not supported. `skiff image prune` sends
+// The image registry of a local cluster: push, pull and lists of the OCI distribution-spec v1.1,
+// over plain HTTP on localhost. Deletion is not supported. `skiff image prune` sends
 // POST /prune[?all=true] with a digest to keep on each line, and gets the number of removed
 // manifests.
 //
-// A pushed image runs in the cluster, so only the clients of owner_ports.hpp may connect. Browsers
-// and proxies that run as them are refused, and nodes may only pull.
+// A pushed image runs in the cluster, so only its pods and the clients of owner_ports.hpp may
+// connect. Browsers and proxies that run as them are refused.
 //
 //   DIRECTORY/blobs/HEX       layers, configurations and manifests, shared by all repositories
 //             types/HEX       the media type of a manifest
 //             tags/HEX        the digest of the manifest; HEX is the SHA-256 of "NAME:TAG"
+//             names/HEX       that "NAME:TAG"; a tag without this file is not listed
 //             uploads/ID      unfinished uploads; removed at the next start
 #pragma once
 
