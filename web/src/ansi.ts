@@ -16,11 +16,17 @@ function nearestColor([mode, ...values]: number[]): number {
   return channels.reduce((bits, value, i) => (value > strongest * 0.6 ? bits | (1 << i) : bits), 0);
 }
 
+const ESCAPE = /\x1b\[([0-9;?]*)([@-~])/g;
+
+export function withoutAnsi(text: string): string {
+  return text.replace(ESCAPE, "");
+}
+
 export function parseAnsi(line: string): Styled[] {
   const out: Styled[] = [];
   let color = -1;
   let bold = false;
-  const parts = line.split(/\x1b\[([0-9;?]*)([@-~])/);
+  const parts = line.split(ESCAPE);
   for (let i = 0; i < parts.length; i += 3) {
     if (parts[i]) out.push({ text: parts[i]!, color, bold });
     if (parts[i + 2] !== "m") continue;

@@ -1,86 +1,33 @@
-// Streams and merges the logs of one or more pods.
+// The merged logs of one or more pods, and the last lines on a pod's summary.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import { parseAnsi, type Styled } from "./ansi";
-import { getJson, request, stream } from "./api";
-import { type Doc, lines } from "./live";
+import { useCallback, useEffect, useMemo } from "preact/hooks";
+import { parseAnsi } from "./ansi";
+import { request } from "./api";
 import { Empty, Page, Panel } from "./components";
-import { usePolled } from "./poll";
+import { type ContainerStatus, containerStatuses, hasLog } from "./container-status";
+import type { Doc } from "./live";
+import { START } from "./log-lines";
+import { logPath } from "./log-requests";
+import { LogSelection, type LogSource } from "./log-store";
+import { type PodChoice, PodLogs } from "./pod-logs";
+import { usePoll } from "./poll";
 import { linkToObject, route } from "./state";
+import { hasData } from "./status";
+import { StatusLine } from "./status-view";
 import { clock, countOf, tails } from "./text";
+import { useVirtual } from "./virtual";
+import "./logs.css";
 
-interface Line {
-  id: number;
-  time: string;
-  source: number; // index into `sources`
-  text: string;
-  parts: Styled[];
-}
-
-const MAX_LINES = 5000; // lines kept
-const TAIL = 300; // initial lines per container
 const SUMMARY_LINES = 8;
-const MAX_SOURCES = 40;
+const LINE_HEIGHT = 19; // px, as in logs.css
+const SCROLL_PAUSE = 100; // milliseconds
 const ANSI_COLORS = ["dim", "bad-ink", "good-ink", "wait-ink", "hue1", "hue5", "hue6", "ink"];
 
-export interface LogsProps {
-  namespace: string;
-  names?: string[]; // pod names, as "namespace/name" or "name"
-  selector?: string;
-}
-
-interface Source {
-  namespace: string;
-  pod: string;
-  container: string;
-}
-
-interface ContainerStatus {
-  name: string;
-  restartCount: number;
-  state?: { waiting?: object; terminated?: { exitCode: number } };
-  lastState?: { terminated?: object };
-}
-
-// The containers that have a log, including init containers.
-function startedContainers(pod: Doc, previous: boolean): ContainerStatus[] {
-  const statuses: ContainerStatus[] = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])];
-  return statuses.filter((s) => (previous ? s.restartCount > 0 : !s.state?.waiting || s.lastState?.terminated));
-}
-
-// If none has started, all, so that the server says why.
-function containersOf(pod: Doc, previous: boolean): { name: string }[] {
-  const started = startedContainers(pod, previous);
-  return started.length ? started : pod.spec.containers;
-}
-
-async function sourcesOf({ namespace, names, selector }: LogsProps, previous: boolean): Promise<Source[]> {
-  const pods = `/api/v1/namespaces/${namespace}/pods`;
-  const found = names
-    ? await Promise.all(
-        names.map((name) => {
-          const [ns, pod] = name.includes("/") ? name.split("/") : [namespace, name];
-          return getJson<Doc>(`/api/v1/namespaces/${ns}/pods/${pod}`);
-        }),
-      )
-    : (await getJson<{ items: Doc[] }>(`${pods}?labelSelector=${encodeURIComponent(selector!)}`)).items;
-  return found
-    .filter((pod) => names || !pod.metadata.deletionTimestamp)
-    .flatMap((pod) =>
-      containersOf(pod, previous).map((c) => ({
-        namespace: pod.metadata.namespace!,
-        pod: pod.metadata.name,
-        container: c.name,
-      })),
-    )
-    .slice(0, MAX_SOURCES);
-}
-
-function StyledLine({ parts }: { parts: Styled[] }): JSX.Element {
+function StyledLine({ text }: { text: string }): JSX.Element {
   return (
     <span>
-      {parts.map((p) => (
+      {parseAnsi(text).map((p) => (
         <span style={{ color: p.color < 0 ? "" : `var(--${ANSI_COLORS[p.color]})`, fontWeight: p.bold ? "bold" : "" }}>{p.text}</span>
       ))}
     </span>
@@ -88,28 +35,30 @@ function StyledLine({ parts }: { parts: Styled[] }): JSX.Element {
 }
 
 function LastLinesOf({ pod, container }: { pod: Doc; container: string }): JSX.Element {
-  const query = new URLSearchParams({ container, tailLines: String(SUMMARY_LINES), limitBytes: "65536" });
-  const path = `/api/v1/namespaces/${pod.metadata.namespace}/pods/${pod.metadata.name}/log?${query}`;
-  const text = usePolled(async () => (await request(path, { accept: "*/*" })).text(), 3000, path + pod.metadata.uid).value;
-  if (typeof text !== "string" || !text) return <p class="dim">{text instanceof Error ? text.message : text === null ? "…" : "No log output yet."}</p>;
+  const path = logPath({ namespace: pod.metadata.namespace!, pod: pod.metadata.name, container }, { tailLines: String(SUMMARY_LINES) });
+  const { value, status } = usePoll(async (signal) => (await request(path, { accept: "*/*", signal })).text(), 3000, path + pod.metadata.uid);
+  const lines = value?.replace(/\n$/, "").split("\n");
   return (
-    <pre tabIndex={0}>
-      {text
-        .replace(/\n$/, "")
-        .split("\n")
-        .map((line) => (
-          <div>
-            <StyledLine parts={parseAnsi(line)} />
-          </div>
-        ))}
-    </pre>
+    <>
+      <StatusLine status={status} />
+      {value === "" && <p class="dim">No log output yet.</p>}
+      {value && (
+        <pre tabIndex={0}>
+          {lines!.map((line) => (
+            <div>
+              <StyledLine text={line} />
+            </div>
+          ))}
+        </pre>
+      )}
+    </>
   );
 }
 
 // The end of the log of each container, except init containers that have succeeded.
 export function LastLogLines({ pod }: { pod: Doc }): JSX.Element | null {
   const succeeded = (s: ContainerStatus) => pod.status.initContainerStatuses?.includes(s) && s.state?.terminated?.exitCode === 0;
-  const containers = startedContainers(pod, false).filter((s) => !succeeded(s));
+  const containers = containerStatuses(pod).filter((s) => hasLog(s) && !succeeded(s));
   if (!containers.length) return null;
   const all = linkToObject({ group: "", plural: "pods" }, pod.metadata.namespace, pod.metadata.name, "logs");
   return (
@@ -124,74 +73,28 @@ export function LastLogLines({ pod }: { pod: Doc }): JSX.Element | null {
   );
 }
 
-export function Logs(props: LogsProps): JSX.Element {
-  const sources = useSignal<Source[]>([]);
-  const shown = useSignal<Line[]>([]);
+export function Logs(choice: PodChoice): JSX.Element {
   const search = useSignal("");
-  const error = useSignal("");
   const times = useSignal(false);
   const previous = useSignal(false);
-  const box = useRef<HTMLDivElement>(null);
-  const atEnd = useRef(true);
+  const saving = useSignal(false);
+  const key = JSON.stringify([choice.namespace, choice.names, choice.selector, previous.value]);
+  const logs = useMemo(() => new PodLogs(choice, previous.value ? "previous" : "current"), [key]);
+  useEffect(() => () => logs.stop(), [logs]);
+  useEffect(() => void (search.value && logs.readAll()), [logs, search.value]);
 
-  useEffect(() => {
-    const ends: (() => void)[] = [];
-    const arrived: Line[] = [];
-    let id = 0;
-    let over = false;
-    shown.value = [];
-    error.value = "";
-    // Sort by timestamp, because the streams arrive independently.
-    const flush = () => {
-      if (!arrived.length) return;
-      const all = [...shown.value, ...arrived.splice(0)];
-      all.sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : a.id - b.id));
-      shown.value = all.slice(-MAX_LINES);
-    };
-    const timer = setInterval(flush, 120);
-    const begin = async () => {
-      const found = await sourcesOf(props, previous.value);
-      if (over) return;
-      sources.value = found;
-      sources.value.forEach((s, source) => {
-        const query = new URLSearchParams({ container: s.container, follow: "true", timestamps: "true", tailLines: String(TAIL) });
-        if (previous.value) query.set("previous", "true");
-        const take = (line: string) => {
-          const space = line.indexOf(" ");
-          const parts = parseAnsi(line.slice(space + 1));
-          arrived.push({ id: id++, time: line.slice(0, space), source, parts, text: parts.map((p) => p.text).join("") });
-        };
-        const path = `/api/v1/namespaces/${s.namespace}/pods/${s.pod}/log?${query}`;
-        const refused = (status: number, text: string) => {
-          if (status !== 200 && text) error.value = `${s.pod}: ${errorMessage(text)}`;
-        };
-        ends.push(stream(path, "*/*", lines(take), refused));
-      });
-    };
-    begin().catch((e: Error) => (error.value = e.message));
-    return () => {
-      over = true;
-      clearInterval(timer);
-      ends.forEach((end) => end());
-    };
-  }, [previous.value]);
-
-  useLayoutEffect(() => {
-    if (atEnd.current && box.current) box.current.scrollTop = box.current.scrollHeight;
-  }, [shown.value, search.value]);
-  const onScroll = (e: Event) => {
-    const element = e.currentTarget as HTMLElement;
-    atEnd.current = element.scrollHeight - element.scrollTop - element.clientHeight < 40;
+  const selection = useMemo(() => new LogSelection(logs.store, search.value), [logs, search.value]);
+  const { ids, lines } = useMemo(() => selection.update(), [selection, logs.revision.value]);
+  const status = logs.status.value;
+  const isWhole = logs.isWhole.value;
+  const pods = new Set(logs.sources.value.map((s) => `${s.namespace}/${s.pod}`)).size;
+  const download = async () => {
+    saving.value = true;
+    if (await logs.readAll()) save(logs.store.toFile(selection.update().ids), pods === 1 ? logs.sources.value[0]!.pod + ".log" : "pods.log");
+    saving.value = false;
   };
-
-  const words = search.value.toLowerCase();
-  const found = words ? shown.value.filter((l) => l.text.toLowerCase().includes(words)) : shown.value;
-  const many = sources.value.length > 1;
-  const names = [...new Set(sources.value.map((s) => s.pod))];
-  const short = tails(names);
-  const severalIn = sources.value.length > names.length; // some pod has multiple containers
   return (
-    <div class="logs">
+    <div class="logs" data-state={status.state} data-whole={isWhole}>
       <div class="bar">
         <input class="search" type="search" placeholder="Search  /" aria-label="Search in the logs" value={search.value} onInput={(e) => (search.value = e.currentTarget.value)} />
         <label class="switch">
@@ -202,51 +105,92 @@ export function Logs(props: LogsProps): JSX.Element {
           <input type="checkbox" checked={previous.value} onChange={() => (previous.value = !previous.value)} />
           Previous
         </label>
-        <button onClick={() => download(found)} disabled={!found.length}>
-          Download
+        <button onClick={download} disabled={saving.value || (isWhole && !lines)}>
+          {search.value ? "Download matches" : "Download"}
         </button>
-        <span class="dim">
-          {countOf(found.length, "line")}
-          {many && ` from ${countOf(names.length, "pod")}`}
+        {(hasData(status) || lines > 0) && (
+          <span class="dim count">
+            {!isWhole && !search.value && "Last "}
+            {countOf(lines, search.value ? "matching line" : "line")}
+            {pods > 1 && ` from ${countOf(pods, "pod")}`}
+            {!isWhole && (logs.wantsAll.value ? "; reading earlier lines…" : "; scroll up for more")}
+          </span>
+        )}
+        <span class="dim activity" role="status">
+          {logs.activity.value}
         </span>
-        {error.value && <span class="error-message">{error.value}</span>}
       </div>
-      <div class="text" ref={box} onScroll={onScroll} tabIndex={0} role="log" aria-label="Log lines">
-        {found.map((l) => {
-          const s = sources.value[l.source]!;
-          return (
-            <div key={l.id}>
-              {times.value && <time>{clock(l.time)}</time>}
-              {many && (
-                <b class={"hue" + (l.source % 8)} title={s.pod}>
-                  {short[names.indexOf(s.pod)]}
-                  {severalIn && " " + s.container}
-                </b>
-              )}
-              <StyledLine parts={l.parts} />
-            </div>
-          );
-        })}
-        {!found.length && <Empty>{words ? "No matches." : "No log output yet."}</Empty>}
-      </div>
+      <StatusLine status={status} />
+      <LogText key={key + search.value} logs={logs} ids={ids} times={times.value}>
+        {!ids.length && isWhole && hasData(status) && <Empty>{search.value ? "No matches." : "No log output."}</Empty>}
+      </LogText>
     </div>
   );
 }
 
-function download(shown: Line[]): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(shown.map((l) => `${l.time} ${l.text}\n`), { type: "text/plain" }));
-  link.download = "logs.txt";
-  link.click();
-  URL.revokeObjectURL(link.href);
+// The shortest names that tell the sources apart. Empty if there is only one.
+function labelsOf(sources: LogSource[]): Map<LogSource, { text: string; hue: number }> {
+  if (sources.length < 2) return new Map();
+  const distinct = (field: keyof LogSource) => [...new Set(sources.map((s) => s[field]))];
+  const pods = distinct("pod");
+  const short = new Map(tails(pods).map((tail, i) => [pods[i], tail]));
+  const [inNamespaces, inContainers] = [distinct("namespace").length > 1, distinct("container").length > 1];
+  const label = (s: LogSource) => [inNamespaces && s.namespace, short.get(s.pod), inContainers && s.container].filter(Boolean).join(" ");
+  return new Map(sources.map((source, i) => [source, { text: label(source), hue: i % 8 }]));
 }
 
-function errorMessage(text: string): string {
-  try {
-    return JSON.parse(text).message;
-  } catch {
-    return text;
-  }
+function LogText({ logs, ids, times, children }: { logs: PodLogs; ids: number[]; times: boolean; children: JSX.Element | false }): JSX.Element {
+  const view = useVirtual({ count: ids.length, rowHeight: LINE_HEIGHT, keyOf: useCallback((index: number) => ids[index]!, [ids]), follow: true });
+  const labels = useMemo(() => labelsOf(logs.sources.value), [logs.sources.value]);
+  const rows = logs.store.rows(view.rows.map(({ index }) => ids[index]!));
+
+  // With several containers, lines are missing from wherever the busiest one's tail begins. The pause skips the jump to the end.
+  const unreadBefore = logs.unreadBefore.value;
+  const first = view.rows[0]?.index;
+  const needsEarlier = unreadBefore !== START && first !== undefined && (first === 0 || (rows[0]?.time ?? START) < unreadBefore);
+  useEffect(() => {
+    const timer = needsEarlier ? setTimeout(() => logs.readAll(), SCROLL_PAUSE) : undefined;
+    return () => clearTimeout(timer);
+  }, [needsEarlier]);
+
+  const onKeyDown = async (e: KeyboardEvent) => {
+    if (e.key !== "Home" && e.key !== "End") return;
+    e.preventDefault();
+    if (e.key === "End") return view.scrollTo(ids.length - 1, "end");
+    if (await logs.readAll()) view.scrollTo(0, "start");
+  };
+  return (
+    <div class="text" ref={view.box} onKeyDown={onKeyDown} tabIndex={0} role="log" aria-live="off" aria-label="Log lines">
+      <div class="lines" style={{ height: view.height + "px" }}>
+        {view.rows.map(({ index, top, measure }, i) => {
+          const row = rows[i];
+          if (!row) return null;
+          const { namespace, pod, container } = row.source;
+          const label = labels.get(row.source);
+          return (
+            <div key={ids[index]} ref={measure} class={row.isNote ? "log-note" : "log-line"} style={{ top: top + "px" }}>
+              {times && <time>{clock(row.time / 1000)}</time>}
+              {label && (
+                <b class={"hue" + label.hue} title={`${namespace}/${pod}/${container}`}>
+                  {label.text}
+                </b>
+              )}
+              {row.isNote ? <i>{`Container ${container} ${row.text}.`}</i> : <StyledLine text={row.text} />}
+            </div>
+          );
+        })}
+      </div>
+      {children}
+    </div>
+  );
+}
+
+function save(file: Blob, name: string): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(file);
+  link.download = name;
+  link.click();
+  URL.revokeObjectURL(link.href);
 }
 
 // Logs of the pods selected in a list: #/logs?pods=NAMESPACE/NAME,...

@@ -8,10 +8,12 @@ import { useCallback, useLayoutEffect, useReducer, useRef } from "preact/hooks";
 const SPAN = 40_000;
 const EDGE = 200;
 
+type KeyOf = (index: number) => string | number;
+
 export interface VirtualOptions {
   count: number;
   rowHeight: number; // px; an estimate if the rows use `measure`
-  keyOf?: (index: number) => string | number; // keeps the view still when rows are added above; memoize it with the rows
+  keyOf?: KeyOf; // keeps the view still when rows are added above; memoize it with the rows
   follow?: boolean; // start at the end, and stay there while rows are appended
   headerHeight?: number; // px of a sticky header inside the box, before the rows
 }
@@ -39,18 +41,31 @@ function nextSpanStart(start: number, count: number, core: Core | undefined): nu
   return Math.min(last, start);
 }
 
+// Returns how far the row at `index` has moved, now that `after` gives the keys. 0 if the row is gone.
+function movedBy(index: number, before: KeyOf, after: KeyOf, count: number): number {
+  const key = before(index);
+  for (let distance = 0; distance < count; distance++) {
+    if (index + distance < count && after(index + distance) === key) return distance;
+    if (distance <= index && index - distance < count && after(index - distance) === key) return -distance;
+  }
+  return 0;
+}
+
 export function useVirtual({ count, rowHeight, keyOf, follow = false, headerHeight = 0 }: VirtualOptions): Virtual {
   const box = useRef<HTMLDivElement>(null);
   const [, render] = useReducer<number, void>((n) => n + 1, 0);
-  const state = useRef<{ core?: Core; start: number; count: number; jump?: () => void }>({ start: 0, count: 0 }).current;
+  const state = useRef<{ core?: Core; start: number; count: number; keyOf?: KeyOf; jump?: () => void }>({ start: 0, count: 0 }).current;
 
   const atEnd = !state.core || (state.start + SPAN >= state.count && state.core.isAtEnd(rowHeight));
   if (follow && atEnd && count !== state.count && !state.jump) {
     state.start = Math.max(0, count - SPAN);
     state.jump = () => state.core!.scrollToEnd();
   }
-  state.start = state.jump ? Math.min(state.start, Math.max(0, count - SPAN)) : nextSpanStart(state.start, count, state.core);
-  state.count = count;
+  // The span moves with the first visible row, which could otherwise leave it.
+  const visible = state.core?.range && state.start + state.core.range.startIndex;
+  const moved = !state.jump && count > SPAN && keyOf && state.keyOf && typeof visible === "number" && visible < state.count ? movedBy(visible, state.keyOf, keyOf, count) : 0;
+  state.start = state.jump || moved ? Math.max(0, Math.min(state.start + moved, count - SPAN)) : nextSpanStart(state.start, count, state.core);
+  Object.assign(state, { count, keyOf });
   const { start } = state;
 
   const options: ConstructorParameters<typeof Virtualizer<HTMLDivElement, HTMLElement>>[0] = {

@@ -1,0 +1,159 @@
+// Watches a set of pods, and follows the log of every container that they have or get.
+import { computed, effect, signal } from "@preact/signals";
+import { withConnection } from "./connection";
+import { ContainerLog } from "./container-log";
+import { type ContainerStatus, containerStatuses, whyNotRunning } from "./container-status";
+import { type Doc, follow, type Live, objects } from "./live";
+import { START } from "./log-lines";
+import type { Run } from "./log-requests";
+import { LogStore, MAX_LOG_BYTES } from "./log-store";
+import { allOf, hasData, optional, partial, type Status } from "./status";
+import { bytes, countOf } from "./text";
+
+export interface PodChoice {
+  namespace: string;
+  names?: string[]; // pod names, as "namespace/name" or "name"
+  selector?: string;
+}
+
+interface Pod {
+  uid: string;
+  name: string;
+  containers: ContainerStatus[];
+}
+
+interface PodWatch {
+  namespace: string;
+  names?: Set<string>;
+  live: Live<Pod>;
+}
+
+const REDRAW_DELAY = 50; // milliseconds
+
+function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
+  const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, containers: containerStatuses(doc) });
+  const watch = (where: string, query: Record<string, string>) => follow(objects(`/api/v1/namespaces/${where}/pods`, reduce, String(new URLSearchParams(query))), 0);
+  if (!names) return [{ namespace, live: watch(namespace, { labelSelector: selector }) }];
+  const qualified = names.map((name) => (name.includes("/") ? name.split("/") : [namespace, name]));
+  return [...Map.groupBy(qualified, ([where]) => where!)].map(([where, pods]) => ({
+    namespace: where,
+    names: new Set(pods.map(([, name]) => name!)),
+    live: watch(where, pods.length === 1 ? { fieldSelector: "metadata.name=" + pods[0]![1] } : {}),
+  }));
+}
+
+export class PodLogs {
+  readonly revision = signal(0); // of `store`
+  readonly store = new LogStore(() => (this.redraw ||= window.setTimeout(() => this.publish(), REDRAW_DELAY)));
+  readonly wantsAll = signal(false);
+  private readonly logs = signal<ContainerLog[]>([]);
+  private readonly byKey = new Map<string, ContainerLog>();
+  private readonly watches: PodWatch[];
+  private readonly stopped = new AbortController();
+  private readonly earlier = new Map<ContainerLog, Promise<void>>();
+  private redraw = 0;
+
+  readonly sources = computed(() => this.logs.value.map((log) => log.options.source));
+  // Lines before this time may not have been read. START if there are none.
+  readonly unreadBefore = computed(() => this.logs.value.reduce((latest, log) => Math.max(latest, log.unreadBefore.value), START));
+  readonly isWhole = computed(() => this.unreadBefore.value === START && this.logs.value.every((log) => log.status.value.state !== "loading"));
+  readonly status = computed(() => withConnection(this.ownStatus()));
+
+  constructor(
+    choice: PodChoice,
+    private readonly run: Run,
+  ) {
+    this.watches = watchPods(choice);
+    const cleanups = this.watches.flatMap((watch) => [watch.live.stop, this.track(watch)]);
+    // A view must not call the log whole before it has all lines.
+    cleanups.push(this.isWhole.subscribe(() => this.publish()));
+    for (const cleanup of cleanups) this.stopped.signal.addEventListener("abort", cleanup);
+  }
+
+  // What is being followed, or why nothing is.
+  readonly activity = computed(() => {
+    if (!["live", "partial"].includes(this.status.value.state)) return "";
+    if (this.run === "previous") return this.logs.value.length ? "" : "No container has restarted.";
+    const present = this.logs.value.flatMap((log) => log.container.value ?? []);
+    const running = present.filter((c) => c.state?.running).length;
+    if (running) return `Following ${countOf(running, "container")}` + (running < present.length ? ` of ${present.length}` : "");
+    const first = present.find((c) => !c.state?.terminated) ?? present.at(-1);
+    return first ? `Container ${first.name} ${whyNotRunning(first)}.` : "Waiting for pods";
+  });
+
+  // Reads the earlier lines of all containers. Returns false if this was stopped first.
+  async readAll(): Promise<boolean> {
+    this.wantsAll.value = true;
+    await Promise.all(this.logs.peek().map((log) => this.readEarlier(log)));
+    this.publish();
+    return !this.stopped.signal.aborted;
+  }
+
+  stop(): void {
+    this.stopped.abort();
+    clearTimeout(this.redraw);
+  }
+
+  private publish(): void {
+    clearTimeout(this.redraw);
+    this.redraw = 0;
+    this.revision.value = this.revision.peek() + 1;
+  }
+
+  private readEarlier(log: ContainerLog): Promise<void> {
+    if (!this.earlier.has(log)) this.earlier.set(log, log.readEarlier());
+    return this.earlier.get(log)!;
+  }
+
+  // Returns a function that stops it.
+  private track({ namespace, names, live }: PodWatch): () => void {
+    let isNew = false;
+    return effect(() => {
+      if (!hasData(live.status.value)) return;
+      const absent = new Set(this.logs.peek().filter((log) => log.options.source.namespace === namespace));
+      for (const { uid, name, containers } of live.items.value.filter((pod) => names?.has(pod.name) ?? true)) {
+        for (const container of containers.filter((c) => this.run === "current" || c.lastState?.terminated)) {
+          const known = this.byKey.get(`${uid}/${container.name}`);
+          if (known) {
+            known.update(container);
+            absent.delete(known);
+          } else {
+            const source = { namespace, pod: name, container: container.name };
+            const log = new ContainerLog({ source, uid, run: this.run, isNew, store: this.store, stopped: this.stopped.signal }, container);
+            this.byKey.set(`${uid}/${container.name}`, log);
+            if (this.wantsAll.peek()) void this.readEarlier(log);
+          }
+        }
+      }
+      for (const log of absent) log.update(null);
+      if (this.byKey.size > this.logs.peek().length) this.logs.value = [...this.byKey.values()];
+      isNew = this.run === "current";
+    });
+  }
+
+  // A log that cannot be read makes the view partial, unless none can be read.
+  private ownStatus(): Status {
+    const ofPods = this.watches.map((w) => w.live.status.value);
+    const ofLogs = this.logs.value.map((log) => log.status.value);
+    if (!ofLogs.some(hasData)) return allOf(...ofPods, ...ofLogs, ...this.notFound());
+    const named = this.sources.value.map(({ pod, container }, i) => {
+      const status = ofLogs[i]!;
+      return status.state === "partial" ? partial(`${pod}/${container}: ${status.reason}`) : optional(`${pod}/${container}`, status);
+    });
+    void this.revision.value;
+    const { droppedLines } = this.store;
+    const dropped = droppedLines ? [partial(`the page holds ${bytes(MAX_LOG_BYTES)} of logs, so it dropped the oldest ${countOf(droppedLines, "line")}`)] : [];
+    // A pod that has just appeared does not put the whole view back to loading.
+    const settled = named.filter((status) => status.state !== "loading");
+    return allOf(...ofPods.map((status) => optional("Pods", status)), ...dropped, ...settled, ...this.notFound());
+  }
+
+  private notFound(): Status[] {
+    const missing = this.watches.flatMap(({ namespace, names, live }) => {
+      if (!names || !hasData(live.status.value)) return [];
+      const seen = new Set([...live.items.value.map((pod) => pod.name), ...this.sources.value.filter((s) => s.namespace === namespace).map((s) => s.pod)]);
+      return [...names].filter((name) => !seen.has(name)).map((name) => `${namespace}/${name}`);
+    });
+    return missing.length ? [partial(`${countOf(missing.length, "pod")} not found: ${missing.join(", ")}`)] : [];
+  }
+}
