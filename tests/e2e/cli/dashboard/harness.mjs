@@ -13,12 +13,22 @@ export function launch(executablePath) {
   return require("playwright-core").chromium.launch({ executablePath, args });
 }
 
+// Replaces the page in the binary by the output of `vite build`, so that an edit needs no new binary.
+async function servePage(browser, dist) {
+  await browser.grantPermissions(["local-network-access"]);
+  await browser.route(/^http:\/\/127\.0\.0\.1:\d+\/(assets\/.*)?$/, (route) => {
+    const { pathname } = new URL(route.request().url());
+    return route.fulfill({ path: join(dist, pathname === "/" ? "index.html" : pathname) });
+  });
+}
+
 // A browser profile with one tab. `troubles` collects uncaught errors, requests to other origins and the findings of audit().
 // Screenshots go into the directory `shots`.
 export async function openTab(chromium, origin, shots) {
   const timeout = Number(process.env.SKIFF_FLOW_SECONDS ?? 60) * 1000;
   const browser = await chromium.newContext({ viewport: { width: 1280, height: 800 } });
   browser.setDefaultTimeout(timeout);
+  if (process.env.SKIFF_WEB_DIST) await servePage(browser, process.env.SKIFF_WEB_DIST);
   const page = await browser.newPage();
   const troubles = [];
   const tab = {
