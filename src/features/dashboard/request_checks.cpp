@@ -2,6 +2,7 @@
 #include "skiff/lib/base/text.hpp"
 
 #include <algorithm>
+#include <vector>
 
 namespace skiff::dashboard {
 namespace {
@@ -18,6 +19,16 @@ std::string_view host_name(std::string_view host) {
 bool is_loopback_name(std::string_view name) {
   return name == "localhost" || name == "[::1]" || name.ends_with(".localhost") ||
          (name.starts_with("127.") && name.find_first_not_of("0123456789.") == name.npos);
+}
+
+// Whether segment `i` of /api/VERSION/[namespaces/NS/]RESOURCE/NAME, or of the same path below
+// /apis/GROUP, is NS or NAME.
+bool is_name(const std::vector<std::string_view>& segments, std::size_t i) {
+  // Servers differ in whether they count empty segments.
+  if (std::ranges::contains(segments, std::string_view())) return false;
+  if (segments[0] != "api" && segments[0] != "apis") return false;
+  const std::size_t resource = segments[0] == "api" ? 2 : 3;
+  return i == resource + 1 || (i == resource + 3 && segments[resource] == "namespaces");
 }
 
 }  // namespace
@@ -47,9 +58,10 @@ Result<void> check_api_path(std::string_view path) {
     return path == root || (path.starts_with(root) && path[root.size()] == '/');
   });
   if (!known) return Error{Code::not_found, "dashboard path not found"};
-  // Names of objects may be "proxy" too; the dashboard cannot show those.
-  for (const std::string_view segment : split(path, '/')) {
-    if (segment == "proxy" || segment == "." || segment == "..") {
+  const std::vector<std::string_view> segments = split(path.substr(1), '/');
+  for (std::size_t i = 0; i < segments.size(); ++i) {
+    const std::string_view segment = segments[i];
+    if ((segment == "proxy" && !is_name(segments, i)) || segment == "." || segment == "..") {
       return Error{
           Code::forbidden,
           "the dashboard does not proxy to pods, Services or nodes; use kubectl port-forward"};

@@ -56,6 +56,22 @@ TEST_CASE("API paths are proxied, except proxy subresources") {
   }
 }
 
+TEST_CASE("objects and namespaces may be named proxy") {
+  for (const char* path :
+       {"/api/v1/namespaces/proxy", "/api/v1/nodes/proxy", "/api/v1/namespaces/proxy/pods",
+        "/api/v1/namespaces/proxy/pods/proxy/log", "/api/v1/namespaces/a/pods/proxy/exec",
+        "/apis/apps/v1/namespaces/proxy/deployments/proxy/scale"}) {
+    CHECK(check_api_path(path).has_value());
+  }
+  for (const char* path :
+       {"/api/v1/namespaces/proxy/pods/proxy/proxy", "/api/v1/nodes/proxy/proxy/metrics",
+        "/api/v1/proxy/nodes/n", "/api/v1/watch/nodes/n/proxy", "/api/v1/namespaces/a/pods//proxy",
+        "/api/v1/watch/namespaces/a/pods/x/proxy", "/api//nodes/proxy", "/skiff/v1/a/b/proxy",
+        "/apis/example.com/v1/namespaces/a/boats/x/proxy"}) {
+    CHECK_FALSE(check_api_path(path).has_value());
+  }
+}
+
 TEST_CASE("a token comes in a header, or in a WebSocket's protocols") {
   http::Headers headers;
   CHECK(dashboard::token_of(headers).empty());
