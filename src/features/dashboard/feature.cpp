@@ -8,7 +8,7 @@ namespace {
 
 class DashboardFeature final : public Feature {
  public:
-  Maturity maturity() const override { return Maturity::experimental; }
+  Maturity maturity() const override { return Maturity::stable; }
 
   std::vector<Command> commands() const override {
     return {{"open", open_main, Command::Section::management, "open the dashboard in a browser"}};
