@@ -1,11 +1,9 @@
 // Links to an Ingress, Gateway, Service or pod, and port forwards for ports that the host cannot reach.
-import { useSignal } from "@preact/signals";
 import type { JSX, TargetedSubmitEvent } from "preact";
-import { useEffect } from "preact/hooks";
 import { callDashboard, getJson } from "./api";
 import { Panel } from "./components";
 import type { Doc } from "./live";
-import { usePolled } from "./poll";
+import { usePoll } from "./poll";
 import { forwardingOf, type Route, routesOf } from "./routes";
 import { isHistorical, linkToObject, notify } from "./state";
 
@@ -21,18 +19,13 @@ interface Forward {
 }
 
 export function Access({ doc }: { doc: Doc }): JSX.Element | null {
-  const nodes = usePolled(() => getJson<{ items: Doc[] }>(FIRST_LOCAL_NODE), 5000, "").value;
-  const forwards = useSignal<Forward[]>([]);
+  const nodes = usePoll((abort) => getJson<{ items: Doc[] }>(FIRST_LOCAL_NODE, undefined, abort), 5000, "");
+  const forwards = usePoll((abort) => callDashboard<Forward[]>("forwards", {}, abort), 3000, "");
   const target = { namespace: doc.metadata.namespace, name: doc.metadata.name, service: doc.kind === "Service" };
-  const call = (name: string, params: object) =>
-    callDashboard<Forward[]>(name, params).then(
-      (all) => (forwards.value = all),
-      (e: Error) => notify(e.message, true),
-    );
-  useEffect(() => void call("forwards", {}), []);
-  if (!nodes) return null;
-  const own = forwards.value.filter((f) => f.namespace === target.namespace && f.name === target.name && f.service === target.service);
-  const routes = routesOf(doc, nodes instanceof Error ? undefined : forwardingOf(nodes.items[0]));
+  const call = (name: string, params: object) => callDashboard(name, params).then(forwards.refresh, (e: Error) => notify(e.message, true));
+  if (nodes.status.state === "loading") return null;
+  const own = (forwards.value ?? []).filter((f) => f.namespace === target.namespace && f.name === target.name && f.service === target.service);
+  const routes = routesOf(doc, nodes.value && forwardingOf(nodes.value.items[0]));
   for (const { port } of own) if (!routes.some((r) => r.forward === port)) routes.push({ name: `Port ${port}`, forward: port });
   // A pod need not declare the ports that it listens on.
   const anyPort = doc.kind === "Pod" && doc.status?.phase === "Running" && !isHistorical.value;
@@ -65,7 +58,7 @@ export function Access({ doc }: { doc: Doc }): JSX.Element | null {
     e.currentTarget.reset();
   };
   return (
-    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"} class="routes">
+    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"} status={forwards.status} class="routes">
       {routes.map(line)}
       {anyPort && (
         <form class="line" onSubmit={submit}>

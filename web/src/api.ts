@@ -15,34 +15,11 @@ export class ApiError extends Error {
 }
 
 const STORED = "skiff.token";
-let token = sessionStorage.getItem(STORED) ?? "";
+export let token = sessionStorage.getItem(STORED) ?? "";
 
-// A link opened in a new tab starts without a token, so it asks the other tabs. Only pages of this origin can use the channel.
-const tabs = new BroadcastChannel("skiff.session");
-tabs.onmessage = ({ data }) => {
-  if (data === "token?" && token) tabs.postMessage({ token });
-};
-
-function tokenOfOtherTab(): Promise<string> {
-  return new Promise((resolve) => {
-    tabs.addEventListener("message", ({ data }) => data.token && resolve(data.token));
-    tabs.postMessage("token?");
-    setTimeout(() => resolve(""), 3000);
-  });
-}
-
-// Exchanges the login link's key for a session token, or reuses this tab's token.
-export async function begin(): Promise<Cluster> {
-  const key = new URLSearchParams(location.hash.slice(1)).get("key");
-  if (key) {
-    history.replaceState(null, "", location.pathname);
-    const session = await callDashboard<{ token: string }>("session", { key });
-    token = session.token;
-  }
-  token ||= await tokenOfOtherTab();
-  if (!token) throw new ApiError(401, "");
-  sessionStorage.setItem(STORED, token);
-  return callDashboard<Cluster>("cluster", {});
+export function setToken(value: string, from: "now" | "after-reload"): void {
+  sessionStorage.setItem(STORED, value);
+  if (from === "now") token = value;
 }
 
 export interface Cluster {
@@ -68,11 +45,13 @@ export interface RequestOptions {
   type?: string;
   body?: string;
   signal?: AbortSignal;
+  token?: string; // instead of this tab's
 }
 
 export async function request(path: string, options: RequestOptions = {}): Promise<Response> {
   const headers: Record<string, string> = { Accept: options.accept ?? "application/json" };
-  if (token) headers.Authorization = "Bearer " + token;
+  const bearer = options.token ?? token;
+  if (bearer) headers.Authorization = "Bearer " + bearer;
   if (options.body !== undefined) headers["Content-Type"] = options.type ?? "application/json";
   const init = { method: options.method ?? "GET", headers, body: options.body, signal: options.signal };
   const reads = init.method === "GET";

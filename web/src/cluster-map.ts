@@ -94,7 +94,7 @@ export class ClusterMap {
       if (there) there.push(pod);
       else if (pod.tone !== "idle") waiting.push(pod);
     }
-    const max = Math.max(1, ...[...byNode.values()].map((list) => list.length));
+    const max = Math.max(1, waiting.length, ...[...byNode.values()].map((list) => list.length));
     this.style = styleFor(nodes.length, max);
     this.width = width;
     const entries = [...nodes]

@@ -58,7 +58,7 @@ function stateOf(pod: Doc): Pick<Pod, "tone" | "reason" | "message"> {
   const unplaced = conditions.find((c) => c.type === "PodScheduled" && c.status === "False");
   if (unplaced) return { tone: "wait", reason: unplaced.reason ?? "Unschedulable", message: unplaced.message ?? "" };
   if (conditions.some((c) => c.type === "Ready" && c.status === "True")) return { tone: "good", reason: "Running", message: "" };
-  return { tone: "wait", reason: phase === "Running" ? "Not ready" : "Starting", message: "" };
+  return { tone: "wait", reason: phase === "Running" ? "Not ready" : phase === "Pending" ? "Starting" : phase, message: "" };
 }
 
 function podOf(doc: Doc): Pod {

@@ -3,7 +3,8 @@ import type { ComponentChildren, JSX } from "preact";
 import type { ComponentType } from "preact";
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import type { Status } from "./status";
+import { discoveryStatus, rediscoverKinds } from "./kinds";
+import { hasData, LOADING, type Status } from "./status";
 import { StatusLine } from "./status-view";
 
 export function Page(props: {
@@ -30,6 +31,16 @@ export function Empty({ children }: { children: ComponentChildren }): JSX.Elemen
   return <div class="empty">{children}</div>;
 }
 
+// The page of a resource type that discovery does not list. The view replaces it once the type exists.
+export function UnknownKind({ plural }: { plural: string }): JSX.Element {
+  useEffect(rediscoverKinds, [plural]);
+  return (
+    <Page title={plural} status={discoveryStatus.value}>
+      {hasData(discoveryStatus.value) && <Empty>Unknown resource type: {plural}.</Empty>}
+    </Page>
+  );
+}
+
 // Loads a component on first use. Its identity is stable afterwards, so its state survives re-rendering.
 export function lazy<P extends object>(load: () => Promise<{ default: ComponentType<P> }>): ComponentType<P> {
   const loaded = signal<ComponentType<P> | null>(null);
@@ -43,7 +54,9 @@ export function lazy<P extends object>(load: () => Promise<{ default: ComponentT
       );
     }, []);
     const View = loaded.value;
-    return View ? <View {...props} /> : <Empty>{failure.value || "…"}</Empty>;
+    if (View) return <View {...props} />;
+    // Browsers do not repeat a failed import, and the file may belong to an earlier release of skiff.
+    return <StatusLine status={failure.value ? { state: "failed", reason: `reload this page (${failure.value})` } : LOADING} />;
   };
 }
 

@@ -1,14 +1,15 @@
 // Whether the page can reach the cluster, and waiting until it can.
 import { effect, signal } from "@preact/signals";
-import { ApiError, callDashboard, request, stale } from "./api";
+import { ApiError, callDashboard, getJson, stale } from "./api";
 import type { Status } from "./status";
 
-export type Connection = "connected" | "no-server" | "no-dashboard" | "logged-out";
+export type Connection = "connected" | "no-server" | "rejected" | "no-dashboard" | "logged-out";
 export const connection = signal<Connection>("connected");
 
 const REASONS: Record<Connection, string> = {
   connected: "",
   "no-server": "the API server is not responding",
+  rejected: "the API server rejects the credentials",
   "no-dashboard": "skiff open is not responding",
   "logged-out": "the login has ended",
 };
@@ -24,19 +25,21 @@ export function withConnection(own: Status): Status {
 const PROBE_TIMEOUT = 4000; // milliseconds
 const RETRY_DELAY = 1000;
 
+// Returns the HTTP status of a request, 0 if it could not be sent, or 504 if no answer came.
+async function statusOf(send: (abort: AbortSignal) => Promise<unknown>): Promise<number> {
+  const timeout = AbortSignal.timeout(PROBE_TIMEOUT);
+  return send(timeout).then(
+    () => 200,
+    (e) => (e instanceof ApiError ? e.status : timeout.aborted ? 504 : 0),
+  );
+}
+
 async function probe(): Promise<Connection> {
-  try {
-    await request("/version", { signal: AbortSignal.timeout(PROBE_TIMEOUT) });
-    return "connected";
-  } catch (e) {
-    if (e instanceof ApiError && e.status < 500 && e.status !== 401) return "connected";
-  }
-  try {
-    await callDashboard("cluster", {}, AbortSignal.timeout(PROBE_TIMEOUT));
-    return "no-server";
-  } catch (e) {
-    return e instanceof ApiError && e.status === 401 ? "logged-out" : "no-dashboard";
-  }
+  // Every user may read this path. Unlike /version, it needs a quorum.
+  const server = await statusOf((abort) => getJson("/api", undefined, abort));
+  if (server === 0) return "no-dashboard";
+  if (server !== 401) return server >= 500 ? "no-server" : "connected";
+  return (await statusOf((abort) => callDashboard("cluster", {}, abort))) === 200 ? "rejected" : "logged-out";
 }
 
 let probing: Promise<void> | null = null;

@@ -1,34 +1,51 @@
 // The containers of a pod or pod template: state, environment, mounts and probes.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { getJson } from "./api";
+import { ApiError, getJson } from "./api";
 import { Panel, State } from "./components";
 import { type Container, environmentOf, mountsOf, probesOf, type Reference, type Setting } from "./container-config";
+import { LimitedText } from "./limited";
 import type { Doc } from "./live";
-import { linkToObject, notify, revisionQuery, viewRevision } from "./state";
+import { usePoll } from "./poll";
+import { linkToObject, revisionQuery, viewRevision } from "./state";
+import { StatusLine } from "./status-view";
 import { toneOf } from "./table";
-import { countOf, fromBase64, short } from "./text";
+import { countOf, fromBase64 } from "./text";
 
 const resourceOf = ({ kind }: Reference) => ({ group: "", plural: kind.toLowerCase() + "s" });
 
+function StoredValue({ reference, namespace }: { reference: Reference; namespace: string }): JSX.Element {
+  const path = `/api/v1/namespaces/${namespace}/${resourceOf(reference).plural}/${encodeURIComponent(reference.name)}?${revisionQuery(viewRevision.value)}`;
+  const read = async (abort: AbortSignal) => {
+    const { data } = await getJson<{ data?: Record<string, string> }>(path, undefined, abort);
+    const found = data?.[reference.key!];
+    if (found === undefined) throw new ApiError(404, `${reference.kind} ${reference.name} has no key ${reference.key}.`);
+    return reference.kind === "Secret" ? fromBase64(found) : found;
+  };
+  const { value, status } = usePoll(read, 3000, path);
+  return (
+    <>
+      {value !== undefined && (
+        <code>
+          <LimitedText text={value} max={4000} />
+        </code>
+      )}
+      <StatusLine status={status} />
+    </>
+  );
+}
+
 // The value is requested only when the user asks for it.
 function KeyValue({ reference, namespace, variable }: { reference: Reference; namespace: string; variable: string }): JSX.Element {
-  const value = useSignal<string | null>(null);
-  const read = async () => {
-    const path = `/api/v1/namespaces/${namespace}/${resourceOf(reference).plural}/${encodeURIComponent(reference.name)}`;
-    const { data } = await getJson<{ data?: Record<string, string> }>(`${path}?${revisionQuery(viewRevision.value)}`);
-    const found = data?.[reference.key!];
-    if (found === undefined) throw new Error(`${reference.kind} ${reference.name} has no key ${reference.key}.`);
-    value.value = reference.kind === "Secret" ? fromBase64(found) : found;
-  };
-  const hidden = value.value === null;
-  const toggle = () => (hidden ? read().catch((e: Error) => notify(e.message, true)) : (value.value = null));
+  const shown = useSignal(false);
+  const hidden = !shown.value;
+  const toggle = () => (shown.value = hidden);
   return (
     <>
       <button aria-label={`${hidden ? "Show" : "Hide"} ${variable}`} title="The stored value; the container may have started with an older one" onClick={toggle}>
         {hidden ? "Show" : "Hide"}
       </button>
-      {!hidden && <code>{short(value.value, 4000)}</code>}
+      {!hidden && <StoredValue reference={reference} namespace={namespace} />}
     </>
   );
 }
@@ -49,7 +66,11 @@ function Settings({ title, settings, doc }: { title: string; settings: Setting[]
                   {reference.kind} {reference.name}
                 </a>
               )}
-              {text && <span>{short(text, 1000)}</span>}
+              {text && (
+                <span>
+                  <LimitedText text={text} max={1000} />
+                </span>
+              )}
               {reference?.key && <KeyValue key={JSON.stringify([uid, reference])} reference={reference} namespace={namespace} variable={name} />}
             </dd>
           </>
@@ -61,11 +82,11 @@ function Settings({ title, settings, doc }: { title: string; settings: Setting[]
 
 export function Containers({ doc }: { doc: Doc }): JSX.Element | null {
   const spec = doc.kind === "Pod" ? doc.spec : (doc.spec?.jobTemplate?.spec ?? doc.spec)?.template?.spec;
-  const containers: Container[] = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
+  const containers: Container[] = [...(spec?.initContainers ?? []), ...(spec?.containers ?? []), ...(spec?.ephemeralContainers ?? [])];
   if (!containers.length) return null;
   type States = Record<string, { reason?: string; exitCode?: number; message?: string }>;
   type Status = { name: string; ready: boolean; restartCount: number; state?: States; lastState?: States };
-  const statuses: Status[] = [...(doc.status?.initContainerStatuses ?? []), ...(doc.status?.containerStatuses ?? [])];
+  const statuses: Status[] = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"].flatMap((field) => doc.status?.[field] ?? []);
   const formatResources = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
   return (
     <Panel title="Containers">
@@ -77,12 +98,15 @@ export function Containers({ doc }: { doc: Doc }): JSX.Element | null {
         const message = status?.state?.waiting?.reason === "CrashLoopBackOff" ? exit?.message : state?.[1]?.message;
         const requests = formatResources(c.resources?.requests);
         const limits = formatResources(c.resources?.limits);
-        const tone = state?.[0] === "running" && !status?.ready ? "wait" : toneOf("Status", word) || "wait";
+        const ephemeral = spec.ephemeralContainers?.includes(c); // these are never ready
+        const unready = state?.[0] === "running" && !status?.ready && !ephemeral;
+        const tone = unready ? "wait" : toneOf("Status", word) || "wait";
         return (
           <div class="line container" key={c.name}>
             <b>{c.name}</b>
             {spec.initContainers?.includes(c) && <span class="dim">init</span>}
-            {word && <State tone={tone}>{word === "running" && !status?.ready ? "running, not ready" : word}</State>}
+            {ephemeral && <span class="dim">ephemeral</span>}
+            {word && <State tone={tone}>{unready ? "running, not ready" : word}</State>}
             {exit && (
               <span>
                 {status?.state?.terminated ? "exit code" : "last exit code"} {exit.exitCode}

@@ -3,10 +3,13 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { useSignal } from "@preact/signals";
 import { kindOf } from "./kinds";
+import { Limited } from "./limited";
 import { type Doc, objects, useLive } from "./live";
 import type { ObjectProps } from "./object-props";
 import { Empty, Page, State } from "./components";
 import { linkToObject, viewRevision, namespace, now } from "./state";
+import { hasData } from "./status";
+import { StatusLine } from "./status-view";
 import { age } from "./text";
 
 interface EventRow {
@@ -38,28 +41,31 @@ function eventRowOf(e: Doc): EventRow {
   };
 }
 
-const MAX_EVENTS = 1000;
+const EVENTS_PER_STEP = 500;
+
+function EventLine({ event: r, withObject }: { event: EventRow; withObject: boolean }): JSX.Element {
+  const kind = kindOf(r.apiVersion, r.kind);
+  return (
+    <div class="line">
+      <span class="dim when">{age(r.time, now.value)}</span>
+      <State tone={r.warning ? "wait" : "idle"}>{r.reason}</State>
+      {withObject && (
+        <a href={kind && linkToObject(kind, r.namespace, r.name)}>
+          {r.kind} {r.name}
+        </a>
+      )}
+      <span class="grow">{r.message}</span>
+      <span class="dim">{r.count > 1 && `× ${r.count}`}</span>
+    </div>
+  );
+}
 
 function EventList({ events, withObject }: { events: EventRow[]; withObject: boolean }): JSX.Element {
   return (
     <div class="reports">
-      {events.map((r) => {
-        const kind = kindOf(r.apiVersion, r.kind);
-        const address = kind ? linkToObject(kind, r.namespace, r.name) : undefined;
-        return (
-          <div class="line" key={r.uid}>
-            <span class="dim when">{age(r.time, now.value)}</span>
-            <State tone={r.warning ? "wait" : "idle"}>{r.reason}</State>
-            {withObject && (
-              <a href={address}>
-                {r.kind} {r.name}
-              </a>
-            )}
-            <span class="grow">{r.message}</span>
-            <span class="dim">{r.count > 1 && `× ${r.count}`}</span>
-          </div>
-        );
-      })}
+      <Limited items={events} step={EVENTS_PER_STEP}>
+        {(event) => <EventLine key={event.uid} event={event} withObject={withObject} />}
+      </Limited>
     </div>
   );
 }
@@ -67,19 +73,20 @@ function EventList({ events, withObject }: { events: EventRow[]; withObject: boo
 function useEvents(path: string, query = "") {
   const live = useLive(objects(path, eventRowOf, query), viewRevision.value, path + query);
   const all = live.items.value;
-  const events = useMemo(() => [...all].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, MAX_EVENTS), [all]);
-  return { live, events };
+  const events = useMemo(() => [...all].sort((a, b) => (a.time < b.time ? 1 : -1)), [all]);
+  return { status: live.status.value, events };
 }
 
 export function Events(): JSX.Element {
   const only = useSignal(false);
-  const path = namespace.value ? `/api/v1/namespaces/${namespace.value}/events` : "/api/v1/events";
-  const { live, events } = useEvents(path);
+  const path = namespace.value ? `/api/v1/namespaces/${encodeURIComponent(namespace.value)}/events` : "/api/v1/events";
+  const { status, events } = useEvents(path);
   const shown = only.value ? events.filter((r) => r.warning) : events;
   return (
     <Page
       title="Events"
-      note={String(shown.length)}
+      note={hasData(status) && String(shown.length)}
+      status={status}
       tools={
         <label class="switch">
           <input type="checkbox" checked={only.value} onChange={() => (only.value = !only.value)} />
@@ -89,7 +96,7 @@ export function Events(): JSX.Element {
     >
       <div class="scroll" tabIndex={0}>
         <EventList events={shown} withObject />
-        {live.ready.value && !shown.length && <Empty>{live.error.value || "No recent events."}</Empty>}
+        {hasData(status) && !shown.length && <Empty>{only.value ? "No recent warnings." : "No recent events."}</Empty>}
       </div>
     </Page>
   );
@@ -97,13 +104,14 @@ export function Events(): JSX.Element {
 
 export function EventsOf({ doc }: ObjectProps): JSX.Element {
   const { name, uid, namespace: ns } = doc.metadata;
-  const selector = `involvedObject.name=${name}` + (doc.kind === "Node" ? "" : `,involvedObject.uid=${uid}`);
+  const selector = `involvedObject.name=${name},` + (doc.kind === "Node" ? "involvedObject.kind=Node" : `involvedObject.uid=${uid}`);
   const path = ns ? `/api/v1/namespaces/${ns}/events` : "/api/v1/events";
-  const { live, events } = useEvents(path, "fieldSelector=" + encodeURIComponent(selector));
+  const { status, events } = useEvents(path, "fieldSelector=" + encodeURIComponent(selector));
   return (
     <div class="scroll" tabIndex={0}>
+      <StatusLine status={status} />
       <EventList events={events} withObject={false} />
-      {live.ready.value && !events.length && <Empty>{live.error.value || "No recent events for this object."}</Empty>}
+      {hasData(status) && !events.length && <Empty>No recent events for this object.</Empty>}
     </div>
   );
 }

@@ -4,11 +4,14 @@ import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { getJson } from "./api";
 import { Empty, Page, Panel, State } from "./components";
+import { reconnected } from "./connection";
 import { decodeRelease, harmlessDescription, objectsOf, type Release, toYaml } from "./helm-release";
 import { kindOf } from "./kinds";
 import { Rows } from "./rows";
 import { type Doc, type Live, useLive } from "./live";
 import { linkTo, linkToObject, namespace, now, revisionQuery, route, viewRevision } from "./state";
+import { afterFailure, hasData, isOutage, LOADING } from "./status";
+import { StatusLine } from "./status-view";
 import { type Column, matches, type Order, type Row, sorted, table, toneOf } from "./table";
 import { age } from "./text";
 
@@ -26,7 +29,11 @@ function useRecords(ns: string, name = ""): Live<Row> {
 
 async function readRelease({ meta }: Row, signal: AbortSignal): Promise<Release> {
   const path = `${secretsIn(meta.namespace ?? "")}/${encodeURIComponent(meta.name)}?${revisionQuery(viewRevision.value)}`;
-  return decodeRelease((await getJson<Doc>(path, undefined, signal)).data?.release ?? "");
+  for (;;) {
+    const secret = await getJson<Doc>(path, undefined, signal).catch((e) => (isOutage(e) && !signal.aborted ? null : Promise.reject(e)));
+    if (secret) return decodeRelease(secret.data?.release ?? "");
+    await reconnected(signal);
+  }
 }
 
 // Reads `records` one by one, again after Helm has changed their status, and keeps the result of `reduce` for each.
@@ -78,7 +85,8 @@ function Releases(): JSX.Element {
   return (
     <Page
       title="Helm releases"
-      note={live.error.value ? "unknown" : live.ready.value ? rows.length : "…"}
+      note={hasData(live.status.value) && rows.length}
+      status={live.status.value}
       tools={<input class="search" type="search" placeholder="Search  /" aria-label="Search" onInput={(e) => (search.value = e.currentTarget.value)} />}
     >
       <Rows
@@ -88,7 +96,7 @@ function Releases(): JSX.Element {
         order={order.value}
         onOrder={(o) => (order.value = o)}
         open={(row) => linkTo("helm", row.meta.namespace ?? "", label(row, "name"))}
-        empty={!live.ready.value ? "" : live.error.value || (words.length ? "No matches." : "No Helm releases found.")}
+        empty={!hasData(live.status.value) ? "" : words.length ? "No matches." : "No Helm releases found."}
       />
     </Page>
   );
@@ -107,7 +115,7 @@ function Text({ title, text }: { title: string; text: string }): JSX.Element {
 function Revision({ record }: { record: Row }): JSX.Element {
   const release = useReleases([record], (r) => ({ ...r, objects: objectsOf(r.manifest), values: toYaml(r.values), defaults: toYaml(r.defaults) }))(record);
   const revealed = useSignal(false);
-  if (!release || release instanceof Error) return <Empty>{release?.message ?? "…"}</Empty>;
+  if (!release || release instanceof Error) return <StatusLine status={release ? afterFailure(LOADING, release) : LOADING} />;
   const status = label(record, "status");
   return (
     <div class="columns">
@@ -175,9 +183,9 @@ function OneRelease({ ns, name }: { ns: string; name: string }): JSX.Element {
     </>
   );
   return (
-    <Page title={title} note={ns}>
+    <Page title={title} note={ns} status={live.status.value}>
       <div class="scroll" tabIndex={0}>
-        {shown ? <Revision record={shown} /> : <Empty>{live.error.value || (live.ready.value ? "Release or revision not found." : "")}</Empty>}
+        {shown ? <Revision record={shown} /> : hasData(live.status.value) && <Empty>Release or revision not found.</Empty>}
         {rows.length > 0 && (
           <Panel title="Revisions" side={rows.length} class="pods">
             <div style={{ height: Math.min(rows.length, 12) * 31 + 34 + "px" }}>

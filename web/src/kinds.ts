@@ -1,6 +1,9 @@
 // API discovery, including CRDs, and resource URL paths.
-import { signal } from "@preact/signals";
+import { computed, effect, signal } from "@preact/signals";
 import { getJson } from "./api";
+import { follow, objects } from "./live";
+import { type Poller, startPoll } from "./poll";
+import { LOADING } from "./status";
 
 export interface Kind {
   group: string; // "" for the core group
@@ -62,7 +65,27 @@ export async function discoverKinds(): Promise<void> {
     getJson<Discovery>("/api", accept),
     getJson<Discovery>("/apis", accept),
   ]);
-  kinds.value = [...kindsOf(core), ...kindsOf(groups)];
+  // Unchanged kinds keep their identity, so that the views do not start again.
+  const known = new Map(kinds.peek().map((k) => [JSON.stringify(k), k]));
+  const found = [...kindsOf(core), ...kindsOf(groups)].map((k) => known.get(JSON.stringify(k)) ?? k);
+  if (found.length !== known.size || found.some((k, i) => k !== kinds.peek()[i])) kinds.value = found;
+}
+
+const discovery = signal<Poller<void> | null>(null);
+export const discoveryStatus = computed(() => discovery.value?.data().status ?? LOADING);
+
+export function rediscoverKinds(): void {
+  discovery.peek()?.data().refresh();
+}
+
+// Keeps `kinds` up to date. The poll is for aggregated APIs, and for users who may not watch CRDs.
+export function followKinds(): void {
+  discovery.value = startPoll(discoverKinds, 10_000);
+  const source = objects("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", (doc) => ({ uid: doc.metadata.uid }));
+  const metadataOnly = ["PartialObjectMetadataList", "PartialObjectMetadata"].map((as) => `application/json;as=${as};v=v1;g=meta.k8s.io`);
+  const definitions = follow({ ...source, accept: metadataOnly.join() }, 0);
+  definitions.items.subscribe(() => definitions.status.value.state !== "loading" && rediscoverKinds());
+  effect(() => void (definitions.status.value.state === "forbidden" && definitions.stop()));
 }
 
 export function findKind(group: string, plural: string): Kind | undefined {

@@ -2,7 +2,7 @@
 import { batch, computed, type ReadonlySignal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { getJson, stream } from "./api";
-import { reconnected, withConnection } from "./connection";
+import { checkConnection, reconnected, sleep, withConnection } from "./connection";
 import { revisionQuery } from "./state";
 import { afterFailure, hasData, isOutage, LIVE, LOADING, type Status } from "./status";
 
@@ -39,7 +39,9 @@ export function lines(onLine: (line: string) => void): (text: string) => void {
 }
 
 const PAGE = 2000;
-const RELIST_DELAY = 2000; // milliseconds between the lists of a collection that is refused or cannot be watched
+const RELIST_INTERVAL = 2000; // milliseconds between the lists of a collection that cannot be watched
+const REFUSED_INTERVAL = 5000;
+const FRAME = 16;
 
 export interface Source<Page, T> {
   path: string; // without query
@@ -102,10 +104,11 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
       if (event.type === "DELETED") known.delete(source.uidOf(item));
       else known.set(source.uidOf(item), item);
     }
-    frame ||= requestAnimationFrame(() => {
+    // A hidden tab has no animation frames.
+    frame ||= window.setTimeout(() => {
       frame = 0;
       publish(own.value);
-    });
+    }, FRAME);
   };
   // Resolves when the watch ends.
   const watch = (from: string) =>
@@ -122,11 +125,12 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
         if (revision) return;
         const began = Date.now();
         await watch(version);
-        if (Date.now() - began < RELIST_DELAY) await reconnected(stopped.signal, RELIST_DELAY);
+        if (!stopped.signal.aborted) void checkConnection();
+        await sleep(began + RELIST_INTERVAL - Date.now(), stopped.signal);
       } catch (e) {
         if (stopped.signal.aborted) return;
         publish(afterFailure(own.peek(), e));
-        await reconnected(stopped.signal, isOutage(e) ? undefined : RELIST_DELAY);
+        await reconnected(stopped.signal, isOutage(e) ? undefined : REFUSED_INTERVAL);
       }
     }
   };
@@ -134,7 +138,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
   const stop = () => {
     stopped.abort();
     endWatch();
-    cancelAnimationFrame(frame);
+    clearTimeout(frame);
   };
   const status = computed(() => withConnection(own.value));
   return { items, status, ready: computed(() => own.value.state !== "loading"), error: computed(() => own.value.reason), stop };
@@ -161,4 +165,9 @@ export function objects<T extends { uid: string }>(path: string, reduce: (doc: D
     itemsOf: (page) => (page.items ?? [page as unknown as Doc]).map(reduce),
     uidOf: (item) => item.uid,
   };
+}
+
+// Query parameter that selects one object of a collection.
+export function byName(name: string): string {
+  return "fieldSelector=" + encodeURIComponent("metadata.name=" + name.replace(/[\\,=]/g, "\\$&"));
 }

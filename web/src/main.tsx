@@ -1,14 +1,13 @@
 // Dashboard entry point: login, layout and routing.
-import { useSignal } from "@preact/signals";
 import { render } from "preact";
 import type { ComponentType, JSX } from "preact";
-import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import { begin, stale } from "./api";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { History } from "./changes";
 import { Events } from "./events";
 import { Helm } from "./helm";
-import { discoverKinds } from "./kinds";
+import { discoveryStatus, followKinds, kinds } from "./kinds";
 import { List } from "./list";
+import { ConnectionBanner, Login } from "./login";
 import { LogsView } from "./logs";
 import { startSampling } from "./metric-samples";
 import { Nav } from "./nav";
@@ -18,8 +17,8 @@ import { Palette, paletteOpen } from "./palette";
 import { lazy, Page } from "./components";
 import { pollHistory, Timeline } from "./history";
 import { monitorConnection } from "./connection";
-import { unresponsive } from "./poll";
-import { cluster, go, notice, route } from "./state";
+import { entered, keepLoggedIn } from "./session";
+import { cluster, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
 
@@ -90,17 +89,8 @@ function Frame(): JSX.Element {
     <>
       <Nav />
       <main ref={content} tabIndex={-1}>
-        {unresponsive.value && (
-          <p class="error-message" role="alert">
-            The API server is not responding, so this page may be out of date. Run <code>skiff status</code>.
-          </p>
-        )}
-        {stale.value && (
-          <p class="error-message" role="alert">
-            The server has no quorum. This page shows its local copy, which may be out of date. Run <code>skiff status</code>.
-          </p>
-        )}
-        <View key={view} />
+        <ConnectionBanner />
+        {View === Overview || kinds.value.length ? <View key={view} /> : <Page title="skiff" status={discoveryStatus.value} children={null} />}
       </main>
       <Timeline />
       {paletteOpen.value && <Palette />}
@@ -112,36 +102,17 @@ function Frame(): JSX.Element {
 }
 
 function App(): JSX.Element {
-  const state = useSignal<"loading" | "in" | "out">("loading");
-  const error = useSignal("");
-  useEffect(() => {
-    const enter = async () => {
-      cluster.value = await begin();
-      document.title = `${cluster.value.context || "cluster"} · skiff`;
-      await discoverKinds();
-      void pollHistory();
-      void monitorConnection();
-      startSampling();
-      state.value = "in";
-      if (!location.hash) go("/overview");
-    };
-    enter().catch((e: Error) => {
-      error.value = e.message;
-      state.value = "out";
-    });
-  }, []);
-  if (state.value === "in") return <Frame />;
-  if (state.value === "loading") return <></>;
-  return (
-    <main class="login">
-      <img src="/icon.svg" alt="" width="56" height="56" />
-      <h1>Login link required</h1>
-      <p>
-        Run <code>skiff open</code>, or press Enter in its terminal, to get a new link. Each link works once.
-      </p>
-      {error.value && <p class="error-message">{error.value}</p>}
-    </main>
-  );
+  useLayoutEffect(() => {
+    if (!entered.value) return;
+    document.title = `${cluster.value.context || "cluster"} · skiff`;
+    if (!location.hash) history.replaceState(null, "", "#/overview");
+    followKinds();
+    void monitorConnection();
+    void pollHistory();
+    startSampling();
+  }, [entered.value]);
+  return entered.value ? <Frame /> : <Login />;
 }
 
+void keepLoggedIn();
 render(<App />, document.getElementById("app")!);

@@ -1,10 +1,8 @@
 // Samples the metrics from the moment the dashboard opens, so that the charts have a past. The server keeps none.
-import { signal } from "@preact/signals";
-import { ApiError, getJson, request } from "./api";
-import { type Usage, usageOf } from "./cluster-model";
-import { route } from "./state";
+import { getJson, request } from "./api";
+import { usageOf } from "./cluster-model";
+import { type Poller, startPoll } from "./poll";
 
-const INTERVAL_MS = 3000; // while the charts are shown
 const BACKGROUND_INTERVAL_MS = 15_000;
 const MAX_SAMPLES = 1200;
 
@@ -45,70 +43,79 @@ export function quantile(before: Scrape, after: Scrape, part: number): number | 
 }
 
 export type Series = { name: string; values: (number | null)[] };
-interface Samples {
-  times: number[];
-  series: Record<"cpu" | "memory" | "writes" | "latency" | "requests", Series[]>;
+export type Chart = "cpu" | "memory" | "writes" | "latency" | "requests";
+type Point = [chart: Chart, series: string, value: number | null];
+
+// Polls one source, and keeps its samples.
+export class Sampler {
+  readonly times: number[] = []; // in seconds
+  readonly charts: Record<Chart, Series[]> = { cpu: [], memory: [], writes: [], latency: [], requests: [] };
+  readonly poller: Poller<number>; // its value is the time of the last sample
+
+  constructor(read: (abort: AbortSignal) => Promise<Point[]>) {
+    let failed = false;
+    this.poller = startPoll(async (abort) => {
+      const missed = failed;
+      failed = true;
+      const points = await read(abort);
+      failed = false;
+      const [last, time] = [this.times.at(-1), Date.now() / 1000];
+      // An empty sample breaks the lines where nothing was measured.
+      if (last && (missed || time - last > (4 * BACKGROUND_INTERVAL_MS) / 1000)) this.add((last + time) / 2, []);
+      this.add(time, points);
+      return time;
+    }, BACKGROUND_INTERVAL_MS);
+  }
+
+  private add(time: number, points: Point[]): void {
+    const at = this.times.push(time) - 1;
+    for (const [chart, name, value] of points) {
+      let series = this.charts[chart].find((s) => s.name === name);
+      if (!series) this.charts[chart].push((series = { name, values: [] }));
+      series.values[at] = value;
+    }
+    if (this.times.length <= MAX_SAMPLES) return;
+    this.times.shift();
+    for (const series of Object.values(this.charts).flat()) series.values.shift();
+  }
 }
 
-function add(list: Series[], at: number, name: string, value: number | null): void {
-  let series = list.find((s) => s.name === name);
-  if (!series) list.push((series = { name, values: [] }));
-  while (series.values.length < at) series.values.push(null);
-  series.values[at] = value;
+async function readNodes(abort: AbortSignal): Promise<Point[]> {
+  const usage = usageOf(await getJson("/apis/metrics.k8s.io/v1beta1/nodes", undefined, abort));
+  return [...usage].flatMap(([name, { cpu, memory }]): Point[] => [
+    ["cpu", name, cpu],
+    ["memory", name, memory],
+  ]);
 }
 
-export const samples: Samples = { times: [], series: { cpu: [], memory: [], writes: [], latency: [], requests: [] } };
 let last: { time: number; scrape: Scrape } | null = null;
-let measured = new Map<string, Usage>(); // by node; fetched separately because nodes can be slow
 
-async function sample(): Promise<void> {
+async function readServer(abort: AbortSignal): Promise<Point[]> {
   const time = Date.now() / 1000;
-  getJson<Parameters<typeof usageOf>[0]>("/apis/metrics.k8s.io/v1beta1/nodes").then(
-    (nodes) => (measured = usageOf(nodes)),
-    () => (measured = new Map()),
-  );
-  const scrape = parseMetrics(await (await request("/metrics", { accept: "text/plain" })).text());
-  const at = samples.times.push(time) - 1;
-  for (const [name, usage] of measured) {
-    add(samples.series.cpu, at, name, usage.cpu);
-    add(samples.series.memory, at, name, usage.memory);
-  }
-  if (last) {
-    const { scrape: before } = last;
-    const seconds = time - last.time;
-    const rate = (name: string) => Math.max(0, (scrape.sums.get(name) ?? 0) - (before.sums.get(name) ?? 0)) / seconds;
-    add(samples.series.writes, at, "written", rate("skiff_store_bytes_written_total"));
-    add(samples.series.requests, at, "requests", rate("apiserver_request_total"));
-    for (const [name, part] of [["p50", 0.5], ["p99", 0.99]] as const) {
-      const value = quantile(before, scrape, part);
-      add(samples.series.latency, at, name, value === null ? null : value * 1000);
-    }
-  }
+  const before = last;
+  last = null; // a server that fails to answer may restart, and its counters with it
+  const scrape = parseMetrics(await (await request("/metrics", { accept: "text/plain", signal: abort })).text());
   last = { time, scrape };
-  if (samples.times.length <= MAX_SAMPLES) return;
-  samples.times.shift();
-  for (const list of Object.values(samples.series)) for (const s of list) s.values.shift();
+  if (!before) return [];
+  const rate = (name: string) => {
+    const growth = (scrape.sums.get(name) ?? 0) - (before.scrape.sums.get(name) ?? 0);
+    return growth < 0 ? null : growth / (time - before.time);
+  };
+  const latency = (part: number) => {
+    const seconds = quantile(before.scrape, scrape, part);
+    return seconds === null ? null : seconds * 1000;
+  };
+  return [
+    ["writes", "written", rate("skiff_store_bytes_written_total")],
+    ["requests", "requests", rate("apiserver_request_total")],
+    ["latency", "p50", latency(0.5)],
+    ["latency", "p99", latency(0.99)],
+  ];
 }
 
-export const sampleCount = signal(0);
-export const sampleError = signal("");
+let samplers: { nodes: Sampler; server: Sampler } | undefined;
 
-export function startSampling(): void {
-  let forbidden = false; // then only the view tries again
-  let began = 0;
-  const tick = async () => {
-    const due = route.value.parts[0] === "metrics" || (!forbidden && Date.now() - began >= BACKGROUND_INTERVAL_MS);
-    if (due && !document.hidden) {
-      began = Date.now();
-      try {
-        await sample();
-        sampleCount.value++;
-      } catch (e) {
-        forbidden = e instanceof ApiError && e.status === 403;
-        sampleError.value = (e as Error).message;
-      }
-    }
-    setTimeout(tick, INTERVAL_MS);
-  };
-  void tick();
+// Returns the samplers, which start at the first call.
+export function startSampling(): { nodes: Sampler; server: Sampler } {
+  return (samplers ??= { nodes: new Sampler(readNodes), server: new Sampler(readServer) });
 }

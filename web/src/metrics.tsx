@@ -4,31 +4,30 @@ import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { Empty, Page, Panel } from "./components";
-import { sampleCount, sampleError, samples, type Series } from "./metric-samples";
+import { type Chart, type Sampler, type Series, startSampling } from "./metric-samples";
 import { isDark } from "./state";
 import { bytes } from "./text";
 
 const HUES = ["accent", "hue1", "hue2", "hue3", "hue4", "hue5", "hue6", "hue7"];
 
+const INTERVAL_MS = 3000; // between samples while the charts are shown
 const SPAN = 60; // minimum x-axis range in seconds
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, i) => 2 ** i); // tick increments for byte axes
 
 const timeOfDay = (seconds: number) => new Date(seconds * 1000).toLocaleTimeString([], { hour12: false });
 
 interface PlotProps {
+  times: number[];
   series: Series[];
   format: (n: number) => string;
   minimum: number; // minimum y-axis range
   round: number;
 }
 
-function Plot({ series, format, minimum, round }: PlotProps): JSX.Element {
+function Plot({ times, series, format, minimum, round }: PlotProps): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
-  const data = (): uPlot.AlignedData => [
-    samples.times,
-    ...series.map((s) => samples.times.map((_, i) => s.values[i] ?? null)),
-  ];
+  const data = (): uPlot.AlignedData => [times, ...series.map((s) => times.map((_, i) => s.values[i] ?? null))];
   useEffect(() => {
     const style = getComputedStyle(document.documentElement);
     const color = (name: string) => style.getPropertyValue("--" + name).trim();
@@ -54,7 +53,6 @@ function Plot({ series, format, minimum, round }: PlotProps): JSX.Element {
           width: 1.6,
           fill: series.length === 1 ? color("accent-soft") : undefined,
           value: (_u: uPlot, v: number | null) => (v === null ? "–" : format(v)),
-          spanGaps: true,
           points: { show: (u: uPlot) => u.data[0].length < 3 }, // too few samples for a line
         })),
       ],
@@ -72,22 +70,30 @@ function Plot({ series, format, minimum, round }: PlotProps): JSX.Element {
 }
 
 export default function Metrics(): JSX.Element {
-  const count = sampleCount.value;
-  if (sampleError.value && !count) return <Empty>{sampleError.value}</Empty>;
-  const { cpu, memory, writes, latency, requests } = samples.series;
-  const panel = (title: string, side: string, series: Series[], format: (n: number) => string, minimum: number) => (
-    <Panel title={title} side={side}>
-      {series.length ? <Plot series={series} format={format} minimum={minimum} round={count} /> : <Empty>Measuring…</Empty>}
-    </Panel>
-  );
+  const { nodes, server } = startSampling();
+  useEffect(() => {
+    const refresh = () => [nodes, server].forEach(({ poller }) => poller.data().refresh());
+    const timer = setInterval(refresh, INTERVAL_MS);
+    refresh();
+    return () => clearInterval(timer);
+  }, []);
+  const panel = (title: string, side: string, sampler: Sampler, chart: Chart, format: (n: number) => string, minimum: number) => {
+    const { value: round, status } = sampler.poller.data();
+    const series = sampler.charts[chart];
+    return (
+      <Panel title={title} side={side} status={status}>
+        {round && (series.length ? <Plot times={sampler.times} series={series} format={format} minimum={minimum} round={round} /> : <Empty>Measuring…</Empty>)}
+      </Panel>
+    );
+  };
   return (
     <Page title="Metrics" note="since the dashboard was opened">
       <div class="scroll plots" tabIndex={0}>
-        {panel("CPU", "cores, by node", cpu, (n) => n.toFixed(2), 0.1)}
-        {panel("Memory", "by node", memory, bytes, 2 ** 20)}
-        {panel("Disk writes", "datastore, per second", writes, bytes, 2 ** 12)}
-        {panel("API latency", "this server", latency, (n) => (n < 10 ? n.toFixed(1) : Math.round(n)) + " ms", 1)}
-        {panel("Requests", "this server, per second", requests, (n) => n.toFixed(n < 10 ? 1 : 0), 1)}
+        {panel("CPU", "cores, by node", nodes, "cpu", (n) => n.toFixed(2), 0.1)}
+        {panel("Memory", "by node", nodes, "memory", bytes, 2 ** 20)}
+        {panel("Disk writes", "datastore, per second", server, "writes", bytes, 2 ** 12)}
+        {panel("API latency", "this server", server, "latency", (n) => (n < 10 ? n.toFixed(1) : Math.round(n)) + " ms", 1)}
+        {panel("Requests", "this server, per second", server, "requests", (n) => n.toFixed(n < 10 ? 1 : 0), 1)}
       </div>
     </Page>
   );

@@ -1,19 +1,21 @@
 // Sidebar navigation and namespace selector.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useMemo } from "preact/hooks";
+import { useEffect, useMemo, useRef } from "preact/hooks";
 import { callDashboard } from "./api";
 import { findKind, isCustom, kinds } from "./kinds";
 import { objects, useLive } from "./live";
 import { paletteOpen } from "./palette";
-import { usePolled } from "./poll";
+import { usePoll } from "./poll";
 import { hasHistory } from "./history";
-import { cluster, confined, linkTo, linkToList, namespace, notify, route, theme, viewRevision } from "./state";
+import { cluster, hasChosenNamespace, linkTo, linkToList, namespace, notify, route, theme, viewRevision } from "./state";
+import { hasData } from "./status";
 import { pluralTitle } from "./text";
 
+const GATEWAY_API = ["gateways", "httproutes", "grpcroutes", "tlsroutes", "tcproutes", "udproutes"].map((plural) => plural + ".gateway.networking.k8s.io");
 const GROUPS: [string, string[]][] = [
   ["Workloads", ["pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch"]],
-  ["Network", ["services", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io"]],
+  ["Network", ["services", "ingresses.networking.k8s.io", ...GATEWAY_API, "networkpolicies.networking.k8s.io"]],
   ["Config and storage", ["configmaps", "secrets", "persistentvolumeclaims"]],
   ["Cluster", ["nodes", "namespaces"]],
 ];
@@ -36,20 +38,24 @@ function Namespaces(): JSX.Element {
     "namespaces",
   );
   const names = live.items.value.map((n) => n.name).sort();
-  const refused = live.error.value !== "";
+  const status = live.status.value;
+  const refused = status.state === "forbidden";
+  // A confined user starts in the namespace of the context. After that, only the user changes it.
+  const listed = useRef(false);
+  listed.current ||= hasData(status);
   useEffect(() => {
-    confined.value = refused;
-    if (refused) namespace.value ||= cluster.value.namespace || "default";
+    if (refused && !listed.current && !hasChosenNamespace()) namespace.value = cluster.value.namespace || "default";
   }, [refused]);
   // Users who cannot list namespaces enter the name instead.
   if (refused) {
     return (
-      <input class="namespace" aria-label="Namespace" value={namespace.value} onChange={(e) => (namespace.value = e.currentTarget.value)} />
+      <input class="namespace" aria-label="Namespace" placeholder="All namespaces" value={namespace.value} onChange={(e) => (namespace.value = e.currentTarget.value.trim())} />
     );
   }
   return (
     <select class="namespace" aria-label="Namespace" value={namespace.value} onChange={(e) => (namespace.value = e.currentTarget.value)}>
       <option value="">All namespaces</option>
+      {namespace.value && !names.includes(namespace.value) && <option value={namespace.value}>{namespace.value + (hasData(status) ? " (not found)" : "")}</option>}
       {names.map((name) => (
         <option key={name} value={name}>
           {name}
@@ -61,8 +67,8 @@ function Namespaces(): JSX.Element {
 
 // Each cluster's dashboard has its own address, so switching is a navigation.
 function Clusters(): JSX.Element | null {
-  const all = usePolled(() => callDashboard<{ name: string; context: string; server: string }[]>("clusters", {}), 5000, "").value;
-  if (!Array.isArray(all)) return null;
+  const all = usePoll(() => callDashboard<{ name: string; context: string; server: string }[]>("clusters", {}), 5000, "").value;
+  if (!all) return null;
   const current = all.find((c) => c.server === cluster.value.server);
   if (all.every((c) => c === current)) return null;
   const choose = async (select: HTMLSelectElement) => {

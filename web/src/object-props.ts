@@ -7,11 +7,22 @@ export interface ObjectProps {
   doc: Doc;
 }
 
+interface Requirement {
+  key: string;
+  operator: "In" | "NotIn" | "Exists" | "DoesNotExist";
+  values?: string[];
+}
+
+function requirementText({ key, operator, values = [] }: Requirement): string {
+  if (operator === "Exists") return key;
+  return operator === "DoesNotExist" ? "!" + key : `${key} ${String(operator).toLowerCase()} (${values})`;
+}
+
 // The label selector for an object's pods, or "" if it has none.
 export function podSelector({ kind, doc }: ObjectProps): string {
-  const labels = kind.plural === "services" ? doc.spec?.selector : doc.spec?.selector?.matchLabels;
-  if (!labels || typeof labels !== "object") return "";
-  return Object.entries(labels)
-    .map(([key, value]) => `${key}=${value}`)
-    .join(",");
+  const selector = kind.plural === "persistentvolumeclaims" ? undefined : doc.spec?.selector; // a claim selects volumes
+  const { matchLabels, matchExpressions } = (["services", "replicationcontrollers"].includes(kind.plural) ? { matchLabels: selector } : selector) ?? {};
+  const labels = matchLabels && typeof matchLabels === "object" ? Object.entries(matchLabels) : [];
+  const requirements: Requirement[] = Array.isArray(matchExpressions) ? matchExpressions : [];
+  return [...labels.map(([key, value]) => `${key}=${value}`), ...requirements.map(requirementText)].join(",");
 }

@@ -1,19 +1,19 @@
 // Object detail view and its tabs.
-import { type Signal, useSignal } from "@preact/signals";
 import type { ComponentType, JSX } from "preact";
 import { Actions } from "./actions";
 import { EventsOf } from "./events";
 import { ChangesOf } from "./changes";
 import { findKind, type Kind, pathOf } from "./kinds";
-import { type Doc, follow, objects } from "./live";
+import { byName, type Doc, objects, useLive } from "./live";
 import { Logs } from "./logs";
 import { podSelector, type ObjectProps } from "./object-props";
-import { Empty, lazy, Page, State } from "./components";
+import { Empty, lazy, Page, State, UnknownKind } from "./components";
 import { Rollout } from "./rollout";
 import { go, isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
+import { hasData, type Status } from "./status";
 import { Summary } from "./summary";
 import { Scheduling } from "./scheduling";
-import { useEffect, useMemo } from "preact/hooks";
+import { useMemo, useRef } from "preact/hooks";
 
 // Loaded lazily, because the editor and terminal are half of the bundle.
 const Editor = lazy<ObjectProps>(() => import("./editor"));
@@ -33,7 +33,7 @@ const TABS: Tab[] = [
   { name: "yaml", title: "YAML", for: () => true, view: Editor },
   { name: "rollout", title: "Rollout", for: ({ kind }) => kind.group === "apps" && kind.plural === "deployments", view: Rollout },
   { name: "logs", title: "Logs", for: (s) => !isHistorical.value && (isPod(s) || !!podSelector(s)), view: LogsOf },
-  { name: "terminal", title: "Terminal", for: (s) => !isHistorical.value && isPod(s) && s.doc.status?.phase === "Running", view: Terminal },
+  { name: "terminal", title: "Terminal", for: (s) => !isHistorical.value && isPod(s), view: Terminal },
   { name: "why", title: "Scheduling", for: (s) => !isHistorical.value && isPod(s), view: Scheduling },
   { name: "events", title: "Events", for: () => true, view: EventsOf },
   { name: "history", title: "History", for: () => true, view: ChangesOf },
@@ -44,33 +44,36 @@ function LogsOf(shown: ObjectProps): JSX.Element {
   return isPod(shown) ? <Logs namespace={namespace} names={[name]} /> : <Logs namespace={namespace} selector={podSelector(shown)} />;
 }
 
-// Watches one object and keeps its last state after deletion.
-function useObject(kind: Kind, namespace: string, name: string): { doc: Signal<Doc | null>; gone: boolean; error: string } {
-  const last = useSignal<Doc | null>(null);
+// The latest value that was defined since `key` last changed.
+function useLastKnown<T>(value: T | undefined, key: string): T | undefined {
+  const last = useRef({ key, value });
+  if (value !== undefined || key !== last.current.key) last.current = { key, value };
+  return last.current.value;
+}
+
+// Watches one object. Its last state outlasts its deletion and lost permissions, so that an open editor keeps its text.
+function useObject(kind: Kind, namespace: string, name: string): { doc?: Doc; gone: boolean; status: Status } {
   const path = pathOf(kind, namespace);
-  const key = `${path}/${name}/${viewRevision.value}`;
-  const live = useMemo(() => {
-    last.value = null;
-    const selector = "fieldSelector=" + encodeURIComponent("metadata.name=" + name);
-    return follow(objects(path, (doc) => ({ uid: doc.metadata.uid, doc }), selector), viewRevision.value);
-  }, [key]);
-  useEffect(() => live.stop, [live]);
+  const apiVersion = kind.group ? `${kind.group}/${kind.version}` : kind.version;
+  const source = objects(path, (doc) => ({ uid: doc.metadata.uid, doc }), byName(name));
+  const live = useLive(source, viewRevision.value, `${path}/${name}`);
   const found = live.items.value[0]?.doc;
-  useEffect(() => {
-    if (found) last.value = { ...found, apiVersion: kind.group ? `${kind.group}/${kind.version}` : kind.version, kind: kind.kind };
-  }, [found]);
-  return { doc: last, gone: live.ready.value && !found, error: live.error.value };
+  const typed = useMemo(() => found && { ...found, apiVersion, kind: kind.kind }, [found]);
+  const doc = useLastKnown(typed, String(viewRevision.value));
+  const gone = hasData(live.status.value) && !found;
+  return { doc, gone, status: doc && gone ? { state: "stale", reason: "this is the last state before the deletion" } : live.status.value };
 }
 
 export function ObjectView(): JSX.Element {
   const [, group = "", plural = "", namespace = "", name = ""] = route.value.parts;
-  const kind = findKind(group === "core" ? "" : group, plural);
-  if (!kind) return <Empty>Unknown resource type: {plural}.</Empty>;
-  return <KnownObject key={`${group}/${plural}/${namespace}/${name}`} kind={kind} namespace={namespace === "-" ? "" : namespace} name={name} />;
+  const key = `${group}/${plural}/${namespace}/${name}`;
+  const kind = useLastKnown(findKind(group === "core" ? "" : group, plural), key);
+  if (!kind) return <UnknownKind plural={plural} />;
+  return <KnownObject key={key} kind={kind} namespace={namespace === "-" ? "" : namespace} name={name} />;
 }
 
 function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string; name: string }): JSX.Element {
-  const { doc, gone, error } = useObject(kind, namespace, name);
+  const { doc, gone, status } = useObject(kind, namespace, name);
   const tab = route.value.parts[5] ?? "";
   const title = (
     <>
@@ -80,22 +83,22 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
       {name}
     </>
   );
-  if (!doc.value) {
-    const was = isHistorical.value ? "The object did not exist at this revision." : "Object not found.";
+  if (!doc) {
     // Show the history of a deleted object so that it can be restored.
     return (
-      <Page title={title} note={namespace}>
-        {gone && !isHistorical.value ? <ChangesOf kind={kind} doc={{ apiVersion: "", kind: kind.kind, metadata: { name, namespace, uid: "", creationTimestamp: "" } }} /> : <Empty>{error || (gone ? was : "")}</Empty>}
+      <Page title={title} note={namespace} status={status}>
+        {gone && !isHistorical.value ? <ChangesOf kind={kind} doc={{ apiVersion: "", kind: kind.kind, metadata: { name, namespace, uid: "", creationTimestamp: "" } }} /> : gone && <Empty>The object did not exist at this revision.</Empty>}
       </Page>
     );
   }
-  const shown = { kind, doc: doc.value };
+  const shown = { kind, doc };
   const tabs = TABS.filter((t) => t.for(shown));
   const current = tabs.find((t) => t.name === tab) ?? tabs[0]!;
   const View = current.view;
   return (
     <Page
       title={title}
+      status={status}
       note={
         <>
           {namespace}

@@ -1,22 +1,24 @@
 // Overview: cluster map, warnings and recent changes.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useMemo, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { callDashboard, getJson } from "./api";
 import { type Node, nodesOf, nodeSource, type Pod, podSource, type Usage, usageOf } from "./cluster-model";
-import { useLive } from "./live";
-import { unresponsive, usePolled } from "./poll";
+import { Limited } from "./limited";
+import { type Live, useLive } from "./live";
+import { currentUsage, usePoll } from "./poll";
 import { Empty, Page, Panel, State } from "./components";
 import { type Palette, ClusterMap } from "./cluster-map";
 import { type Change, changeLine, recent } from "./history";
-import { confined, go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
+import { go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
+import { allOf, hasData, optional, partial } from "./status";
 import { age, bytes, cores, countOf } from "./text";
 
 const PODS = { group: "", plural: "pods" };
 const NODES = { group: "", plural: "nodes" };
 
-function paletteNow(): Palette {
-  const style = getComputedStyle(document.documentElement);
+function paletteOf(element: Element): Palette {
+  const style = getComputedStyle(element);
   const color = (name: string) => style.getPropertyValue("--" + name).trim();
   const tone = (name: string) => ({ fill: color(name + "-soft"), ink: color(name + "-ink"), dot: color(name) });
   return {
@@ -33,12 +35,9 @@ function paletteNow(): Palette {
 // Polls node usage from the Metrics API. Without it, the map shows resource requests only.
 function useUsage(): Map<string, Usage> {
   const historical = isHistorical.value;
-  const read = async () => (historical ? NO_USAGE : usageOf(await getJson("/apis/metrics.k8s.io/v1beta1/nodes")));
-  const usage = usePolled(read, 10_000, String(historical)).value;
-  return usage instanceof Map ? usage : NO_USAGE;
+  const read = async (abort: AbortSignal) => usageOf(historical ? { items: [] } : await getJson("/apis/metrics.k8s.io/v1beta1/nodes", undefined, abort));
+  return currentUsage(usePoll(read, 10_000, String(historical)));
 }
-
-const NO_USAGE = new Map<string, Usage>();
 
 interface ClusterMapProps {
   nodes: Node[];
@@ -46,14 +45,14 @@ interface ClusterMapProps {
   usage: Map<string, Usage>;
 }
 
-function ClusterMapView({ nodes, pods, usage }: ClusterMapProps): JSX.Element {
+function ClusterMapView({ nodes, pods, usage, stale }: ClusterMapProps & { stale: boolean }): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
   const map = useRef<ClusterMap | null>(null);
   const tip = useSignal<{ x: number; y: number; pod: Pod } | null>(null);
   const width = useSignal(0);
   const only = namespace.value;
   useEffect(() => {
-    map.current = new ClusterMap(canvas.current!, paletteNow());
+    map.current = new ClusterMap(canvas.current!, paletteOf(canvas.current!));
     const observer = new ResizeObserver(([entry]) => (width.value = entry!.contentRect.width));
     observer.observe(canvas.current!.parentElement!);
     return () => {
@@ -61,7 +60,7 @@ function ClusterMapView({ nodes, pods, usage }: ClusterMapProps): JSX.Element {
       map.current!.stop();
     };
   }, []);
-  useEffect(() => map.current!.recolor(paletteNow()), [isDark.value]);
+  useEffect(() => map.current!.recolor(paletteOf(canvas.current!)), [isDark.value, stale]);
   useEffect(() => {
     map.current!.isHighlighted = (pod) => !only || pod.namespace === only;
     if (width.value) map.current!.show(nodes, pods, usage, width.value);
@@ -143,47 +142,45 @@ function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: bool
 }
 
 const MAX_ITEMS = 8;
-const MAX_NODES_ABOVE_WARNINGS = 6; // a larger map would push the warnings off the screen
+// A larger map would push the warnings off the screen.
+const MAX_NODES_ABOVE_WARNINGS = 6;
+const MAX_PODS_ABOVE_WARNINGS = 40;
 
 interface Diagnosis {
   problems: { group: string; plural: string; namespace: string; name: string; reason: string; what: string; log: string[]; advice: string }[];
   unreadable: string[];
 }
 
-const MAX_PROBLEMS = 20;
+const PROBLEMS_PER_STEP = 20;
 const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why", ServiceNotFound: "", PortNotFound: "" };
 
-// The same diagnosis that `skiff status` prints.
-function Warnings(): JSX.Element {
-  const query = { namespace: namespace.value, revision: viewRevision.value };
-  const result = usePolled(() => callDashboard<Diagnosis>("diagnosis", query), 2000, JSON.stringify(query)).value;
-  if (unresponsive.value || !result || result instanceof Error) {
-    const cause = unresponsive.value ? "the API server is not responding" : result instanceof Error ? result.message : "";
-    return (
-      <Panel title="Needs attention">
-        <Empty>{cause ? `Unknown: ${cause}.` : "Checking…"}</Empty>
-      </Panel>
-    );
-  }
-  const { problems, unreadable } = result;
+function Problem({ problem: p }: { problem: Diagnosis["problems"][number] }): JSX.Element {
   return (
-    <Panel title="Needs attention" side={problems.length > MAX_PROBLEMS ? `${MAX_PROBLEMS} of ${problems.length}` : problems.length || ""}>
-      {problems.slice(0, MAX_PROBLEMS).map((p) => (
-        <a class="line problem" key={p.what} href={p.name ? linkToObject(p, p.namespace, p.name, TAB_FOR[p.reason] ?? "events") : undefined}>
-          <State tone="bad">{p.reason}</State>
-          <span>
-            {p.what}
-            {p.log.length > 0 && <pre>{p.log.join("\n")}</pre>}
-            <code class="dim">{p.advice}</code>
-          </span>
-        </a>
-      ))}
-      {unreadable.map((message) => (
-        <div class="line dim" key={message}>
-          {message}
-        </div>
-      ))}
-      {!problems.length && !unreadable.length && <Empty>No problems detected.</Empty>}
+    <a class="line problem" href={p.name ? linkToObject(p, p.namespace, p.name, TAB_FOR[p.reason] ?? "events") : undefined}>
+      <State tone="bad">{p.reason}</State>
+      <span>
+        {p.what}
+        {p.log.length > 0 && <pre>{p.log.join("\n")}</pre>}
+        <code class="dim">{p.advice}</code>
+      </span>
+    </a>
+  );
+}
+
+// The same diagnosis that `skiff status` prints. It is repeated as soon as `symptoms` changes.
+function Warnings({ symptoms }: { symptoms: string }): JSX.Element {
+  const query = { namespace: namespace.value, revision: viewRevision.value };
+  const { value, status: own, refresh } = usePoll((abort) => callDashboard<Diagnosis>("diagnosis", query, abort), 2000, JSON.stringify(query));
+  useLayoutEffect(() => void (symptoms && refresh()), [symptoms]);
+  const status = value?.unreadable.length ? allOf(own, partial(value.unreadable.join("; "))) : own;
+  const problems = value?.problems ?? [];
+  return (
+    <Panel title="Needs attention" side={problems.length || ""} status={status}>
+      <Limited items={problems} step={PROBLEMS_PER_STEP}>
+        {(p) => <Problem key={p.what} problem={p} />}
+      </Limited>
+      {status.state === "stale" && <Empty>Unknown: {status.reason}.</Empty>}
+      {status.state === "live" && !problems.length && <Empty>No problems detected{query.namespace && " in " + query.namespace}.</Empty>}
     </Panel>
   );
 }
@@ -205,32 +202,44 @@ function LastChanges(): JSX.Element {
   );
 }
 
-export function Overview(): JSX.Element {
-  const path = confined.value ? `/api/v1/namespaces/${namespace.value}/pods` : podSource.path;
+// Watches all pods, or only those of the selected namespace if that is refused.
+function usePods(): Live<Pod> {
+  const refused = useSignal(false);
+  const path = refused.value && namespace.value ? `/api/v1/namespaces/${encodeURIComponent(namespace.value)}/pods` : podSource.path;
   const pods = useLive({ ...podSource, path }, viewRevision.value, path);
+  useLayoutEffect(() => void (refused.value ||= pods.status.value.state === "forbidden"), [pods.status.value]);
+  return pods;
+}
+
+export function Overview(): JSX.Element {
+  const pods = usePods();
   const nodes = useLive(nodeSource, viewRevision.value, "nodes");
   const usage = useUsage();
-  const hidden = nodes.error.value !== ""; // the user may lack permission to list nodes
+  const status = allOf(pods.status.value, optional("Nodes", nodes.status.value));
+  const hidden = !hasData(nodes.status.value); // the user may lack permission to list nodes
   const known = useMemo(() => (hidden ? nodesOf(pods.items.value) : nodes.items.value), [hidden, pods.items.value, nodes.items.value]);
   const all = { nodes: known, pods: pods.items.value, usage };
   const scoped = useMemo(
     () => (namespace.value ? all.pods.filter((p) => p.namespace === namespace.value) : all.pods),
     [all.pods, namespace.value],
   );
-  const small = known.length <= MAX_NODES_ABOVE_WARNINGS;
-  const error = pods.error.value;
-  const current = !error && pods.ready.value && nodes.ready.value && !unresponsive.value;
+  const symptoms = useMemo(
+    () => [...scoped.filter((p) => p.tone !== "good").map((p) => p.uid + p.reason), ...known.map((n) => [n.uid, n.ready, n.cordoned])].join(),
+    [scoped, known],
+  );
+  const small = known.length <= MAX_NODES_ABOVE_WARNINGS && all.pods.length <= MAX_PODS_ABOVE_WARNINGS;
+  const stale = status.state === "stale";
+  const map = hasData(status) && <ClusterMapView {...all} stale={stale} />;
   return (
-    <Page title="Overview" note={isHistorical.value ? "earlier revision" : current ? "live" : "unknown"}>
+    <Page title="Overview" note={isHistorical.value ? "earlier revision" : status.state === "live" && "live"} status={status}>
       <div class="scroll" tabIndex={0}>
-        {current && <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />}
-        {error && <Empty>{error}</Empty>}
-        {current && small && <ClusterMapView {...all} />}
+        {hasData(status) && !stale && <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />}
+        {small && map}
         <div class="columns findings">
-          <Warnings />
+          <Warnings symptoms={symptoms} />
           <LastChanges />
         </div>
-        {current && !small && <ClusterMapView {...all} />}
+        {!small && map}
       </div>
     </Page>
   );

@@ -55,8 +55,8 @@ export interface Poller<T> {
   stop: () => void;
 }
 
-const MAX_INTERVAL = 30_000; // milliseconds
-const REFUSED_INTERVAL = 5000;
+const MAX_PAUSE = 30_000; // milliseconds
+const REFUSED_INTERVAL = 5000; // for single reads
 
 function visible(abort: AbortSignal): Promise<unknown> {
   return new Promise((resolve) => (document.hidden ? document.addEventListener("visibilitychange", resolve, { once: true, signal: abort }) : resolve(null)));
@@ -75,15 +75,14 @@ export function startPoll<T>(read: Read<T>, intervalMs: number): Poller<T> {
       const began = Date.now();
       try {
         last.value = { value: await read(stopped.signal), status: LIVE };
-        const took = Date.now() - began;
-        await sleep(took, stopped.signal); // however often refresh() is called
-        if (intervalMs !== Infinity) await sleep(Math.min(MAX_INTERVAL, Math.max(intervalMs, 4 * took)), wake);
+        await sleep(Math.min(MAX_PAUSE, 4 * (Date.now() - began)), stopped.signal); // however often refresh() is called
+        if (intervalMs !== Infinity) await sleep(intervalMs, wake);
         else if (!wake.aborted) await new Promise((resolve) => wake.addEventListener("abort", resolve));
       } catch (e) {
         if (stopped.signal.aborted) return;
         const status = afterFailure(last.peek().status, e);
         last.value = { value: hasData(status) ? last.peek().value : undefined, status };
-        await reconnected(wake, isOutage(e) ? undefined : Math.min(intervalMs, REFUSED_INTERVAL));
+        await reconnected(wake, isOutage(e) ? undefined : intervalMs === Infinity ? REFUSED_INTERVAL : intervalMs);
       }
       await visible(stopped.signal);
     }
@@ -125,8 +124,12 @@ export function usePodUsage(namespace: string, wanted: boolean): Map<string, Usa
     }
     return usage;
   };
-  const usage = usePolled(read, 10_000, `${namespace}/${enabled}`).value;
-  return usage instanceof Map ? usage : NO_USAGE;
+  return currentUsage(usePoll(read, 10_000, `${namespace}/${enabled}`));
+}
+
+// Old figures are kept only during an outage, when the view around them is marked as stale too.
+export function currentUsage({ value, status }: Data<Map<string, Usage>>): Map<string, Usage> {
+  return value && (status.state === "live" || connection.value !== "connected") ? value : NO_USAGE;
 }
 
 const NO_USAGE = new Map<string, Usage>();

@@ -1,10 +1,11 @@
 // Scheduling tab: the scheduler plugins' filter results and scores for each node.
-import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { callDashboard } from "./api";
 import type { ObjectProps } from "./object-props";
-import { Empty, State } from "./components";
+import { State } from "./components";
+import { usePoll } from "./poll";
+import { StatusLine } from "./status-view";
 
 interface Explanation {
   verdict: string;
@@ -20,23 +21,17 @@ interface Explanation {
 }
 
 export function Scheduling({ doc }: ObjectProps): JSX.Element {
-  const found = useSignal<Explanation | null>(null);
-  const error = useSignal("");
-  const { name, namespace = "" } = doc.metadata;
-  useEffect(() => {
-    callDashboard<Explanation>("why", { name, namespace }).then(
-      (response) => (found.value = response),
-      (e: Error) => (error.value = e.message),
-    );
-  }, [doc.spec.nodeName]);
-  if (error.value) return <Empty>{error.value}</Empty>;
-  if (!found.value) return <Empty>Evaluating nodes…</Empty>;
-  const { verdict, nodes, node: current, scheduler } = found.value;
+  const { name, namespace = "", uid } = doc.metadata;
+  const { value, status, refresh } = usePoll((abort) => callDashboard<Explanation>("why", { name, namespace }, abort), 3000, uid);
+  useEffect(() => void (value && refresh()), [doc.spec.nodeName]);
+  if (!value) return <StatusLine status={status} />;
+  const { verdict, nodes, node: current, scheduler } = value;
   const fits = nodes.filter((n) => !n.refusals.length).sort((a, b) => b.total - a.total);
   const refused = nodes.filter((n) => n.refusals.length);
   const max = Math.max(1, ...fits.map((n) => n.total));
   return (
-    <div class="scroll why" tabIndex={0}>
+    <div class="scroll why" tabIndex={0} data-state={status.state}>
+      <StatusLine status={status} />
       <p class="verdict">
         {verdict}. <span class="dim">{scheduler}</span>
       </p>

@@ -9,12 +9,13 @@ export const cluster = signal<Cluster>({ context: "", server: "", namespace: "" 
 export const route = signal(readRoute());
 
 function readRoute(): { parts: string[]; query: URLSearchParams } {
-  const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
+  const [path, query] = location.hash.replace(/^#(key=.*|\/?)/, "").split("?");
   const parts = (path ?? "").split("/").filter(Boolean).map(decodeURIComponent);
   return { parts, query: new URLSearchParams(query ?? "") };
 }
 
-addEventListener("hashchange", () => (route.value = readRoute()));
+// A login link is no route. session.ts restores the address.
+addEventListener("hashchange", (e) => e.newURL.includes("#key=") || (route.value = readRoute()));
 
 export function go(address: string): void {
   location.hash = address;
@@ -40,10 +41,14 @@ export function linkToObject(
 
 // "": all namespaces.
 export const namespace = signal(sessionStorage.getItem("skiff.namespace") ?? "");
-effect(() => sessionStorage.setItem("skiff.namespace", namespace.value));
+effect(() => {
+  if (namespace.value || hasChosenNamespace()) sessionStorage.setItem("skiff.namespace", namespace.value);
+});
 
-// True if the user cannot list namespaces and must view one at a time.
-export const confined = signal(false);
+// False while "All namespaces" is only the default of a new tab.
+export function hasChosenNamespace(): boolean {
+  return sessionStorage.getItem("skiff.namespace") !== null;
+}
 
 // The revision that all views show, or 0 for live data.
 export const viewRevision = signal(0);

@@ -1,34 +1,31 @@
 // Summary tab: table columns, conditions, containers, data and related pods.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect } from "preact/hooks";
 import { Access } from "./access";
-import { getJson } from "./api";
 import { Containers } from "./containers";
 import { findKind, kindOf, pathOf } from "./kinds";
-import { type Doc, useLive } from "./live";
+import { LimitedText } from "./limited";
+import { byName, type Doc, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./rows";
 import { LastLogLines } from "./logs";
-import { isHistorical, revisionQuery, linkToObject, viewRevision, now } from "./state";
-import { type Column, TABLE, table, type TablePage, toneOf } from "./table";
-import { age, fromBase64, short } from "./text";
+import { isHistorical, linkToObject, viewRevision, now } from "./state";
+import { hasData, type Status } from "./status";
+import { type Column, table, type Tone, toneOf } from "./table";
+import { age, countOf, fromBase64, short } from "./text";
 
 const REACHABLE = ["pods.", "services.", "ingresses.networking.k8s.io", "gateways.gateway.networking.k8s.io"];
 const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
 
-// Fetches the object's Table row, including wide columns.
-function useFacts({ kind, doc }: ObjectProps): [string, string][] {
-  const facts = useSignal<[string, string][]>([]);
-  useEffect(() => {
-    const path = `${pathOf(kind, doc.metadata.namespace, doc.metadata.name)}?${revisionQuery(viewRevision.value)}`;
-    getJson<TablePage>(path, TABLE).then(
-      (t) => (facts.value = (t.columnDefinitions ?? []).map((c, i) => [c.name, String(t.rows?.[0]?.cells[i] ?? "")])),
-      () => {},
-    );
-  }, [doc]);
-  return facts.value.filter(([name, value]) => name !== "Name" && name !== "Age" && value !== "" && value !== "<none>");
+// Watches the object's Table row, including wide columns.
+function useFacts({ kind, doc }: ObjectProps): { facts: [string, string][]; status: Status } {
+  const columns = useSignal<Column[]>([]);
+  const path = pathOf(kind, doc.metadata.namespace);
+  const live = useLive(table(path, (c) => (columns.value = c), byName(doc.metadata.name)), viewRevision.value, path + doc.metadata.name);
+  const all = columns.value.map((c, i): [string, string] => [c.name, String(live.items.value[0]?.cells[i] ?? "")]);
+  const facts = all.filter(([name, value]) => name !== "Name" && name !== "Age" && value !== "" && value !== "<none>");
+  return { facts, status: live.status.value };
 }
 
 function Fact({ name, children }: { name: string; children: ComponentChildren }): JSX.Element {
@@ -54,17 +51,26 @@ function Owners({ doc }: { doc: Doc }): JSX.Element | null {
   );
 }
 
+const HEALTHY_IF_FALSE = /Pressure|Unavailable|Fail|Error|DisruptionTarget|Degraded|Stalled|Conflicted|Denied|Remaining|Not[A-Z]|Unhealthy/;
+const HEALTHY_IF_TRUE = /Ready|Available|Initialized|Scheduled|Progressing|Complete|Succe|Accepted|Programmed|Resolved|Established|Approved|Healthy|Synced|Applied|Active|AbleTo|Allowed/;
+
+// A condition is green only if both its meaning and its status are known.
+function conditionTone(type: string, status: string): Tone {
+  if (status !== "True" && status !== "False") return "wait";
+  if (HEALTHY_IF_FALSE.test(type)) return status === "False" ? "good" : "wait";
+  if (HEALTHY_IF_TRUE.test(type)) return status === "True" ? "good" : "wait";
+  return "idle";
+}
+
 function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
   const all: { type: string; status: string; reason?: string; message?: string; lastTransitionTime?: string }[] =
     doc.status?.conditions ?? [];
   if (!all.length) return null;
-  // Some conditions, such as MemoryPressure, are healthy when False.
-  const bad = (type: string, status: string) => (/Pressure|Unavailable|Failure|Failed|Disruption/.test(type) ? status === "True" : status !== "True");
   return (
     <Panel title="Conditions" class="conditions">
       {all.map((c) => (
         <div class="line" key={c.type}>
-          <State tone={bad(c.type, c.status) ? "wait" : "good"}>{c.type}</State>
+          <State tone={conditionTone(c.type, c.status)}>{c.type}</State>
           <span class="dim grow">{[c.status, c.message || c.reason].filter(Boolean).join(": ")}</span>
           <span class="dim">{age(c.lastTransitionTime, now.value)}</span>
         </div>
@@ -85,7 +91,7 @@ function Pods(shown: ObjectProps): JSX.Element | null {
   const live = useLive(table(path, (c) => (columns.value = c), query), viewRevision.value, path + query);
   const rows = live.items.value;
   return (
-    <Panel title="Pods" side={rows.length} class="pods">
+    <Panel title="Pods" side={hasData(live.status.value) && rows.length} status={live.status.value} class="pods">
       <div style={{ height: Math.min(rows.length, 12) * 31 + 34 + "px" }}>
         <Rows
           columns={columns.value.slice(0, 7)}
@@ -103,7 +109,8 @@ function Pods(shown: ObjectProps): JSX.Element | null {
 function Data({ doc }: { doc: Doc }): JSX.Element | null {
   const data = Object.entries((doc.data ?? {}) as Record<string, string>);
   const shownKey = useSignal("");
-  if (!data.length || (doc.kind !== "ConfigMap" && doc.kind !== "Secret")) return null;
+  const binary = Object.entries((doc.binaryData ?? {}) as Record<string, string>);
+  if (!(data.length + binary.length) || (doc.kind !== "ConfigMap" && doc.kind !== "Secret")) return null;
   const secret = doc.kind === "Secret";
   return (
     <Panel title="Data">
@@ -113,8 +120,15 @@ function Data({ doc }: { doc: Doc }): JSX.Element | null {
           {secret && shownKey.value !== key ? (
             <button onClick={() => (shownKey.value = key)}>Show</button>
           ) : (
-            <pre tabIndex={0}>{short(secret ? fromBase64(value) : value, 4000)}</pre>
+            <pre tabIndex={0}>
+              <LimitedText text={secret ? fromBase64(value) : value} max={4000} />
+            </pre>
           )}
+        </div>
+      ))}
+      {binary.map(([key, value]) => (
+        <div class="datum" key={key}>
+          <b class="mono">{key}</b> <span class="dim">{countOf(atob(value).length, "byte")} of binary data</span>
         </div>
       ))}
     </Panel>
@@ -139,7 +153,7 @@ function Annotations({ notes, secret }: { notes: [string, string][]; secret: boo
 
 export function Summary(shown: ObjectProps): JSX.Element {
   const { kind, doc } = shown;
-  const facts = useFacts(shown);
+  const { facts, status } = useFacts(shown);
   const labels = Object.entries(doc.metadata.labels ?? {});
   const notes = Object.entries(doc.metadata.annotations ?? {}).filter(([key]) => !HIDDEN_ANNOTATIONS.includes(key));
   const hasPods = kind.plural !== "pods" && (podSelector(shown) || (kind.plural === "nodes" && !kind.group));
@@ -147,7 +161,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
     <div class="scroll" tabIndex={0}>
       <div class="columns">
         <div class="stack">
-          <Panel title="Details">
+          <Panel title="Details" status={status}>
             <dl>
               {facts.map(([name, value]) => {
                 const tone = toneOf(name, value);

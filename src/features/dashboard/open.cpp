@@ -148,6 +148,9 @@ class DashboardBackend {
     Result<cmdutil::ClusterStatus> server = cmdutil::ClusterStatus();
     path = "/skiff/v1/status";
     if (revision == 0) server = co_await cmdutil::get_record<cmdutil::ClusterStatus>(client_, path);
+    if (!server && server.error().code != Code::not_found) {
+      workloads.unreadable.push_back("the state of servers is unknown: " + server.error().message);
+    }
     std::vector<diagnostics::WorkloadProblem> found;
     for (const auto& w : diagnostics::machine_warnings(server ? *server : cmdutil::ClusterStatus(),
                                                        nodes ? *nodes : Value())) {
