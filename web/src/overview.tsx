@@ -172,13 +172,21 @@ function Warnings({ symptoms }: { symptoms: string }): JSX.Element {
   const query = { namespace: namespace.value, revision: viewRevision.value };
   const { value, status: own, refresh } = usePoll((abort) => callDashboard<Diagnosis>("diagnosis", query, abort), 2000, JSON.stringify(query));
   useLayoutEffect(() => void (symptoms && refresh()), [symptoms]);
-  const status = value?.unreadable.length ? allOf(own, partial(value.unreadable.join("; "))) : own;
-  const problems = value?.problems ?? [];
+  const { problems = [], unreadable = [] } = value ?? {};
+  const status = unreadable.length ? allOf(own, partial(`${countOf(unreadable.length, "source")} could not be read`)) : own;
   return (
     <Panel title="Needs attention" side={problems.length || ""} status={status}>
       <Limited items={problems} step={PROBLEMS_PER_STEP}>
         {(p) => <Problem key={p.what} problem={p} />}
       </Limited>
+      {unreadable.length > 0 && (
+        <details class="unreadable dim">
+          <summary>What is unknown</summary>
+          {unreadable.map((message) => (
+            <p key={message}>{message}</p>
+          ))}
+        </details>
+      )}
       {status.state === "stale" && <Empty>Unknown: {status.reason}.</Empty>}
       {status.state === "live" && !problems.length && <Empty>No problems detected{query.namespace && " in " + query.namespace}.</Empty>}
     </Panel>

@@ -155,7 +155,9 @@ export const flows = {
     await actAs(reading("pods", "events"), reading("namespaces"));
     await selector(page).selectOption(namespace);
     await inState(page, "partial");
-    await panel(page, "Needs attention", "partial").getByText("the state of nodes is unknown").waitFor();
+    await panel(page, "Needs attention", "partial").getByText("What is unknown").click();
+    await see("the state of nodes is unknown");
+    await see("the state of servers is unknown");
     assert.doesNotMatch(await main.innerText(), /No problems/);
     await audit("partial");
     await cluster.set_rights([], reading("namespaces"));
