@@ -1,5 +1,5 @@
 // Helm's release records: one Secret per revision, whose `release` key holds base64-encoded, gzipped JSON.
-import { documentsOf, type Head, headOf } from "./text";
+import { parseDocument, stringify } from "yaml";
 
 export interface Release {
   chart: string;
@@ -17,6 +17,7 @@ export interface Release {
 const MAX_BYTES = 32 << 20;
 const MAX_FIELD_LENGTH = 1000; // of what is shown in a table cell
 const MAX_OBJECTS = 10_000;
+const MAX_PARSED_BYTES = 4 << 20; // the parser takes about a second for each MiB
 
 async function gunzip(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
   const reader = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip")).getReader();
@@ -62,20 +63,38 @@ export function harmlessDescription({ description }: Release): string {
   return fixed.test(description) ? description : "(shown with the values)";
 }
 
-export function objectsOf(manifest: string): Head[] {
-  const documents = documentsOf(manifest);
-  if (documents.length > MAX_OBJECTS) throw new Error(`the release has more than ${MAX_OBJECTS} objects`);
-  return documents.map(headOf).filter((head) => head.kind && head.name);
+export interface Head {
+  apiVersion: string;
+  kind: string;
+  name: string;
+  namespace: string;
 }
 
-// Formats a JSON value as block-style YAML. Strings that YAML could read as something else are quoted.
-export function toYaml(value: unknown, indent = ""): string {
-  const plain = (s: string) => /^[A-Za-z/][\w./@-]*(:[\w./@-]+)*$/.test(s) && !/^(true|false|null|yes|no|on|off|y|n)$/i.test(s);
-  const scalar = (v: unknown) => (typeof v === "string" && plain(v) ? v : JSON.stringify(v));
-  const nested = (v: unknown) => typeof v === "object" && v !== null && Object.keys(v).length > 0 && indent.length < 100;
-  if (!nested(value)) return indent + scalar(value) + "\n";
-  if (Array.isArray(value)) return value.map((item) => indent + "- " + toYaml(item, indent + "  ").trimStart()).join("");
-  return Object.entries(value as object)
-    .map(([key, v]) => `${indent}${scalar(key)}:${nested(v) ? "\n" + toYaml(v, indent + "  ") : ` ${scalar(v)}\n`}`)
-    .join("");
+// Missing fields are "".
+function headOf(yaml: string): Head {
+  const document = parseDocument(yaml, { schema: "failsafe", uniqueKeys: false, prettyErrors: false });
+  const at = (...path: string[]) => {
+    const value = document.getIn(path);
+    return typeof value === "string" ? value : "";
+  };
+  return { apiVersion: at("apiVersion"), kind: at("kind"), name: at("metadata", "name"), namespace: at("metadata", "namespace") };
+}
+
+// Nearly all of a large object, such as a CRD, is in these fields.
+function withoutContent(yaml: string): string {
+  return yaml.replace(/^(spec|data|binaryData|stringData):.*?(?=^[A-Za-z"']|$(?!.))/gms, "");
+}
+
+// Helm puts a line "---" before each object.
+export function objectsOf(manifest: string): Head[] {
+  const documents = manifest.split(/^---$/m);
+  if (documents.length > MAX_OBJECTS) throw new Error(`the release has more than ${MAX_OBJECTS} objects`);
+  const heads = documents.map(withoutContent);
+  if (heads.join("").length > MAX_PARSED_BYTES) throw new Error(`the release has more than ${MAX_PARSED_BYTES >> 20} MiB of metadata`);
+  return heads.map(headOf).filter((head) => head.kind && head.name);
+}
+
+// Helm reads YAML 1.1, in which such strings as "on" need quotes.
+export function toYaml(value: unknown): string {
+  return stringify(value, { version: "1.1", lineWidth: 0 });
 }

@@ -7,12 +7,14 @@ import { Empty, Page, Panel, State } from "./components";
 import { reconnected } from "./connection";
 import { decodeRelease, harmlessDescription, objectsOf, type Release, toYaml } from "./helm-release";
 import { kindOf } from "./kinds";
+import { listOptions } from "./list-options";
 import { Rows } from "./rows";
 import { type Doc, type Live, useLive } from "./live";
+import { sorted } from "./sorting";
 import { linkTo, linkToObject, namespace, now, revisionQuery, route, viewRevision } from "./state";
 import { afterFailure, hasData, isOutage, LOADING } from "./status";
 import { StatusLine } from "./status-view";
-import { type Column, matches, type Order, type Row, sorted, table, toneOf } from "./table";
+import { type Column, matches, type Row, table, toneOf } from "./table";
 import { age } from "./text";
 
 const secretsIn = (ns: string) => `/api/v1/${ns ? `namespaces/${encodeURIComponent(ns)}/` : ""}secrets`;
@@ -76,25 +78,23 @@ const HISTORY_COLUMNS = columnsOf("Revision", ...DETAILS);
 
 function Releases(): JSX.Element {
   const live = useRecords(namespace.value);
-  const search = useSignal("");
-  const order = useSignal<Order>({ column: -1, down: false });
+  const { search, words, order, setSearch, setOrder } = listOptions(LIST_COLUMNS);
   const oldestFirst = newestFirst(live.items.value).reverse();
   const latest = [...new Map(oldestFirst.map((r) => [`${r.meta.namespace}/${label(r, "name")}`, r])).values()];
-  const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
   const rows = useRows(latest, (r) => [label(r, "name"), revisionOf(r)]).filter((row) => matches(row, words));
   return (
     <Page
       title="Helm releases"
       note={hasData(live.status.value) && rows.length}
       status={live.status.value}
-      tools={<input class="search" type="search" placeholder="Search  /" aria-label="Search" onInput={(e) => (search.value = e.currentTarget.value)} />}
+      tools={<input class="search" type="search" placeholder="Search  /" aria-label="Search" value={search} onInput={(e) => setSearch(e.currentTarget.value)} />}
     >
       <Rows
         columns={LIST_COLUMNS}
-        rows={sorted(rows, order.value, LIST_COLUMNS)}
+        rows={sorted(rows, order, LIST_COLUMNS)}
         withNamespace={!namespace.value}
-        order={order.value}
-        onOrder={(o) => (order.value = o)}
+        order={order}
+        onOrder={setOrder}
         open={(row) => linkTo("helm", row.meta.namespace ?? "", label(row, "name"))}
         empty={!hasData(live.status.value) ? "" : words.length ? "No matches." : "No Helm releases found."}
       />
@@ -205,7 +205,7 @@ function OneRelease({ ns, name }: { ns: string; name: string }): JSX.Element {
   );
 }
 
-export function Helm(): JSX.Element {
+export default function Helm(): JSX.Element {
   const [, ns, name] = route.value.parts;
   return ns && name ? <OneRelease key={`${ns}/${name}`} ns={ns} name={name} /> : <Releases />;
 }

@@ -4,15 +4,18 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { Actions } from "./actions";
 import { findKind, type Kind, pathOf } from "./kinds";
+import { listOptions } from "./list-options";
 import { useLive } from "./live";
 import { usePodUsage } from "./poll";
 import { Rows } from "./rows";
+import { sorted } from "./sorting";
 import { isNarrow, linkTo, linkToObject, viewRevision, namespace, route } from "./state";
-import { type Column, matches, type Order, type Row, sorted, table } from "./table";
+import { hasData } from "./status";
+import { type Column, matches, type Row, table } from "./table";
 import { countOf, pluralTitle } from "./text";
-import { Empty, Page } from "./components";
+import { Page, UnknownKind } from "./components";
 
-const MAX_LOG_PODS = 30;
+const MAX_LOG_PODS = 100; // each container takes one of the browser's 255 WebSockets
 const USAGE_COLUMNS: Column[] = [
   { name: "CPU (m)", type: "integer", format: "", priority: 0, description: "CPU usage in millicores" },
   { name: "Memory (Mi)", type: "integer", format: "", priority: 0, description: "Working set in mebibytes" },
@@ -21,12 +24,13 @@ const USAGE_COLUMNS: Column[] = [
 export function List(): JSX.Element {
   const [, group = "core", plural = "pods"] = route.value.parts;
   const kind = findKind(group === "core" ? "" : group, plural);
-  if (!kind) return <Empty>Unknown resource type: {plural}.</Empty>;
+  if (!kind) return <UnknownKind plural={plural} />;
   return <KindList key={kind.group + kind.plural} kind={kind} />;
 }
 
 function LogsLink({ pods }: { pods: Row[] }): JSX.Element | null {
-  if (!pods.length || pods.length > MAX_LOG_PODS) return null;
+  if (!pods.length) return null;
+  if (pods.length > MAX_LOG_PODS) return <button disabled>Logs of at most {MAX_LOG_PODS} pods</button>;
   const names = pods.map((row) => `${row.meta.namespace}/${row.meta.name}`).join(",");
   return (
     <a class="button" href={linkTo("logs") + "?pods=" + encodeURIComponent(names)}>
@@ -37,17 +41,14 @@ function LogsLink({ pods }: { pods: Row[] }): JSX.Element | null {
 
 function KindList({ kind }: { kind: Kind }): JSX.Element {
   const columns = useSignal<Column[]>([]);
-  const search = useSignal(route.value.query.get("q") ?? "");
-  const wide = useSignal(false);
   const selected = useSignal<ReadonlySet<string>>(new Set());
-  const order = useSignal<Order>({ column: -1, down: false });
   const path = pathOf(kind, namespace.value);
   const source = table(path, (c) => (columns.value = c));
   const live = useLive(source, viewRevision.value, path);
   const usage = usePodUsage(namespace.value, kind.plural === "pods" && !kind.group);
   const allColumns = useMemo(() => (usage.size ? [...columns.value, ...USAGE_COLUMNS] : columns.value), [columns.value, usage.size > 0]);
-  const shown = allColumns.map((c, i) => ({ c, i })).filter(({ c }) => wide.value || c.priority === 0);
-  const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
+  const { search, words, order, wide, setSearch, setOrder, setWide } = listOptions(allColumns);
+  const status = live.status.value;
   const all = useMemo(() => {
     if (!usage.size) return live.items.value;
     return live.items.value.map((row) => {
@@ -55,16 +56,8 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
       return { ...row, cells: [...row.cells, used ? Math.round(used.cpu * 1000) : null, used ? Math.round(used.memory / 2 ** 20) : null] };
     });
   }, [live.items.value, usage]);
-  const rows = useMemo(
-    () => sorted(all.filter((row) => matches(row, words)), order.value, allColumns),
-    [all, search.value, order.value, allColumns],
-  );
-  // Drop hidden columns only after searching and sorting, which use the original cell indexes.
-  const visible = useMemo(
-    () => rows.map((row) => ({ ...row, cells: shown.map(({ i }) => row.cells[i] ?? null) })),
-    [rows, wide.value, allColumns],
-  );
-  const place = (at: number) => (at < 0 ? -1 : shown[at]!.i);
+  const ordered = useMemo(() => sorted(all, order, allColumns), [all, order.column, order.down, allColumns]);
+  const rows = useMemo(() => ordered.filter((row) => matches(row, words)), [ordered, search]);
   const isPods = kind.plural === "pods" && !kind.group && !viewRevision.value;
   // Rows that the search hides are never acted on.
   const targets = viewRevision.value ? [] : rows.filter((row) => selected.value.has(row.uid));
@@ -72,7 +65,8 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
   return (
     <Page
       title={pluralTitle(kind)}
-      note={live.ready.value ? (words.length ? `${rows.length} of ${all.length}` : String(all.length)) : "…"}
+      note={hasData(status) && (words.length ? `${rows.length} of ${all.length}` : String(all.length))}
+      status={status}
       tools={
         <>
           {isPods && words.length > 0 && !targets.length && <LogsLink pods={rows} />}
@@ -81,26 +75,27 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
             type="search"
             placeholder="Search  /"
             aria-label="Search"
-            value={search.value}
-            onInput={(e) => (search.value = e.currentTarget.value)}
+            value={search}
+            onInput={(e) => setSearch(e.currentTarget.value)}
           />
           <label class="switch">
-            <input type="checkbox" checked={wide.value} onChange={() => (wide.value = !wide.value)} />
+            <input type="checkbox" checked={wide} onChange={() => setWide(!wide)} />
             Wide
           </label>
         </>
       }
     >
       <Rows
-        columns={shown.map(({ c }) => c)}
-        rows={visible}
+        columns={allColumns}
+        brief={!wide}
+        rows={rows}
         withNamespace={kind.namespaced && !namespace.value && !isNarrow.value}
-        order={{ column: shown.findIndex(({ i }) => i === order.value.column), down: order.value.down }}
-        onOrder={(o) => (order.value = { column: place(o.column), down: o.down })}
+        order={order}
+        onOrder={setOrder}
         open={(row) => linkToObject(kind, row.meta.namespace, row.meta.name)}
-        from={search.value}
+        from={`${search} ${route.value.query.get("sort")}`}
         selected={viewRevision.value ? undefined : selected}
-        empty={!live.ready.value ? "" : live.error.value || (words.length ? "No matches." : "No resources found.")}
+        empty={!hasData(status) ? "" : words.length ? "No matches." : "No resources found."}
       />
       {targets.length > 0 && (
         <div class="bar selection" role="group" aria-label="Selected rows">

@@ -4,7 +4,6 @@ import type { ComponentType, JSX } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { History } from "./changes";
 import { Events } from "./events";
-import { Helm } from "./helm";
 import { discoveryStatus, followKinds, kinds } from "./kinds";
 import { List } from "./list";
 import { ConnectionBanner, Login } from "./login";
@@ -22,6 +21,7 @@ import { cluster, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
 
+const Helm = lazy(() => import("./helm"));
 const Metrics = lazy(() => import("./metrics"));
 const Create = lazy(async () => {
   const editor = await import("./editor");

@@ -1,14 +1,15 @@
 // A table with sorting, selection, keyboard control and virtual scrolling.
 import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useMemo, useRef } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import type { Order } from "./sorting";
 import { go, now } from "./state";
-import { type Column, type Order, type Row, toneOf, widths } from "./table";
+import { type Column, type Row, toneOf, widths } from "./table";
 import { age } from "./text";
+import { useVirtual } from "./virtual";
 
 const ROW = 31; // px, as in style.css
-const STEP = 8; // rows scrolled between renders
-const AHEAD = 12; // rows rendered outside the viewport; must exceed STEP
+const HEADER = 33;
 
 function Cell({ column, row, at }: { column: Column; row: Row; at: number }): JSX.Element {
   const value = row.cells[at];
@@ -22,30 +23,9 @@ function Cell({ column, row, at }: { column: Column; row: Row; at: number }): JS
   return <span class={short ? "short" : at === 0 ? "name" : ""}>{String(value)}</span>;
 }
 
-// The range of rows to render for the current scroll position.
-function useWindow(count: number) {
-  const box = useRef<HTMLDivElement>(null);
-  const top = useSignal(0);
-  const height = useSignal(800);
-  useEffect(() => {
-    const element = box.current!;
-    // Round to STEP rows to avoid rendering on every scroll event.
-    const onScroll = () => (top.value = Math.floor(element.scrollTop / (ROW * STEP)) * ROW * STEP);
-    const observer = new ResizeObserver(() => (height.value = element.clientHeight));
-    observer.observe(element);
-    element.addEventListener("scroll", onScroll, { passive: true });
-    return () => {
-      observer.disconnect();
-      element.removeEventListener("scroll", onScroll);
-    };
-  }, []);
-  const first = Math.max(0, Math.floor(top.value / ROW) - AHEAD);
-  const last = Math.min(count, Math.ceil((top.value + height.value) / ROW) + STEP + AHEAD);
-  return { box, first, last };
-}
-
 export interface RowsProps {
   columns: Column[];
+  brief?: boolean; // hides the columns that kubectl shows only with -o wide
   rows: Row[];
   withNamespace: boolean;
   order: Order;
@@ -76,24 +56,43 @@ function Header({ name, title, down, sort }: { name: string; title?: string; dow
   );
 }
 
-// The keys of STEPS move the cursor, Enter opens its row, Space selects it, Ctrl-A selects all rows, and Escape none.
-export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty, from, selected }: RowsProps): JSX.Element {
-  const { box, first, last } = useWindow(rows.length);
-  const cursor = useSignal(""); // a UID, because rows move as others come and go
-  const preferred = useMemo(() => widths(columns, rows), [columns, rows.length > 0, rows.length >> 6]);
-  const grid = gridStyle(preferred, withNamespace, !!selected);
-  useEffect(() => {
-    box.current!.scrollTop = 0;
-  }, [from]);
+// The row that was opened from this entry of the browser's history, so that Back returns to it.
+function openedRow(): string {
+  return (history.state as { row?: string } | null)?.row ?? "";
+}
 
+// The keys of STEPS move the cursor, Enter opens its row, Space selects it, Ctrl-A selects all rows, and Escape none.
+export function Rows({ columns, brief, rows, withNamespace, order, onOrder, open, empty, from, selected }: RowsProps): JSX.Element {
+  const { box, height, rows: placed, scrollTo } = useVirtual({ count: rows.length, rowHeight: ROW, headerHeight: HEADER });
+  const shown = placed.map(({ index, top }) => ({ row: rows[index]!, index, top }));
+  const cursor = useSignal(openedRow()); // a UID, because rows move as others come and go
+  const visible = columns.flatMap((column, at) => (brief && column.priority > 0 ? [] : { column, at }));
+  const preferred = useMemo(() => widths(columns, rows), [columns, rows.length > 0, rows.length >> 6]);
+  const grid = gridStyle(visible.map(({ at }) => preferred[at]!), withNamespace, !!selected);
   const cursorIndex = () => rows.findIndex((row) => row.uid === cursor.value);
+
+  const lastFrom = useRef(from);
+  useLayoutEffect(() => {
+    if (lastFrom.current === from) return;
+    lastFrom.current = from;
+    cursor.value = "";
+    scrollTo(0);
+  }, [from]);
+  useLayoutEffect(() => {
+    if (cursorIndex() < 0) return;
+    scrollTo(cursorIndex(), "center");
+    if (document.activeElement?.matches("main")) box.current!.focus();
+  }, [rows.length > 0]);
+
   const move = (by: number) => {
     const index = Math.max(0, Math.min(rows.length - 1, cursorIndex() + by));
     cursor.value = rows[index]?.uid ?? "";
-    const at = index * ROW;
-    const element = box.current!;
-    if (at < element.scrollTop) element.scrollTop = at;
-    if (at + 2 * ROW > element.scrollTop + element.clientHeight) element.scrollTop = at + 2 * ROW - element.clientHeight;
+    scrollTo(index);
+  };
+  const remember = (row: Row) => history.replaceState({ ...history.state, row: row.uid }, "");
+  const enter = (row: Row) => {
+    remember(row);
+    go(open(row));
   };
   const toggle = (row: Row) => {
     const next = new Set(selected!.value);
@@ -109,7 +108,7 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
     if (!modified && e.key in STEPS) {
       box.current!.focus();
       move(STEPS[e.key]!);
-    } else if (own && row && e.key === "Enter") go(open(row));
+    } else if (own && row && e.key === "Enter") enter(row);
     else if (own && row && selected && e.key === " ") toggle(row);
     else if (selected && (e.ctrlKey || e.metaKey) && e.key === "a") selectAll(true);
     else if (selected && e.key === "Escape") selectAll(false);
@@ -121,13 +120,13 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
     if (target.closest(".check")) {
       toggle(row);
       box.current!.focus();
-    } else if (!target.closest("a")) go(open(row));
+    } else if (target.closest("a")) remember(row);
+    else enter(row);
   };
   const header = (name: string, column: number, title?: string) => {
     const down = order.column === column ? order.down : undefined;
-    return <Header key={name} name={name} title={title} down={down} sort={onOrder && (() => onOrder({ column, down: down === false }))} />;
+    return <Header key={column} name={name} title={title} down={down} sort={onOrder && (() => onOrder({ column, down: down === false }))} />;
   };
-  const shown = rows.slice(first, last);
   const allSelected = !!selected && rows.length > 0 && rows.every((row) => selected.value.has(row.uid));
 
   return (
@@ -140,7 +139,7 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
       aria-label="Objects"
       aria-rowcount={rows.length + 1}
       aria-multiselectable={!!selected}
-      aria-activedescendant={shown.some((row) => row.uid === cursor.value) ? "row-" + cursor.value : undefined}
+      aria-activedescendant={shown.some(({ row }) => row.uid === cursor.value) ? "row-" + cursor.value : undefined}
     >
       {columns.length > 0 && (
         <div class="head" style={grid} role="row" aria-rowindex={1}>
@@ -150,19 +149,19 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
             </span>
           )}
           {withNamespace && header("Namespace", -1)}
-          {columns.map((c, i) => header(c.name, i, c.description))}
+          {visible.map(({ column, at }) => header(column.name, at, column.description))}
         </div>
       )}
-      <div class="space" style={{ height: rows.length * ROW + "px" }}>
-        {shown.map((row, i) => (
+      <div class="space" style={{ height: height + "px" }}>
+        {shown.map(({ row, index, top }) => (
           <div
             key={row.uid}
             id={"row-" + row.uid}
             role="row"
-            aria-rowindex={first + i + 2}
+            aria-rowindex={index + 2}
             aria-selected={selected?.value.has(row.uid)}
             class={row.uid === cursor.value ? "row chosen" : "row"}
-            style={{ ...grid, top: (first + i) * ROW + "px" }}
+            style={{ ...grid, top: top + "px" }}
             onClick={(e) => onClick(e, row)}
           >
             {selected && (
@@ -175,10 +174,10 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
                 {row.meta.namespace}
               </span>
             )}
-            {columns.map((c, at) => {
-              const cell = <Cell column={c} row={row} at={at} />;
+            {visible.map(({ column, at }) => {
+              const cell = <Cell column={column} row={row} at={at} />;
               return (
-                <span key={c.name} role="gridcell">
+                <span key={at} role="gridcell">
                   {at > 0 ? (
                     cell
                   ) : (

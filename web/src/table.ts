@@ -1,4 +1,4 @@
-// Sorting, filtering and layout of server-side Table responses.
+// Filtering and layout of server-side Table responses.
 import type { Meta, Source } from "./live";
 
 export interface Column {
@@ -42,27 +42,6 @@ export function table(path: string, onColumns: (c: Column[]) => void, query = ""
       });
     },
   };
-}
-
-// Sorts embedded numbers numerically ("2 (5m ago)", "10/12", "1Gi").
-const collator = new Intl.Collator("en", { numeric: true });
-
-export interface Order {
-  column: number; // -1: namespace and name
-  down: boolean;
-}
-
-export function sorted(rows: Row[], order: Order, columns: Column[]): Row[] {
-  const byAge = columns[order.column]?.name === "Age";
-  const compare = (a: Row, b: Row): number => {
-    if (byAge) return Date.parse(b.meta.creationTimestamp) - Date.parse(a.meta.creationTimestamp);
-    if (order.column >= 0) return collator.compare(String(a.cells[order.column] ?? ""), String(b.cells[order.column] ?? ""));
-    return 0;
-  };
-  const byName = (a: Row, b: Row): number =>
-    collator.compare(a.meta.namespace ?? "", b.meta.namespace ?? "") || collator.compare(a.meta.name, b.meta.name);
-  const sign = order.down ? -1 : 1;
-  return [...rows].sort((a, b) => sign * compare(a, b) || byName(a, b));
 }
 
 // Every word must be somewhere in the row: its cells, namespace or labels ("app=web").

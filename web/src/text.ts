@@ -24,14 +24,18 @@ export function age(since: string | undefined, now: number): string {
 }
 
 // Parses a Kubernetes quantity such as "250m", "1.5Gi" or "2e3".
-export function quantity(text: string | number | undefined): number {
-  if (text === undefined) return 0;
-  const match = /^([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)([numkKMGTPE]?i?)$/.exec(String(text));
-  if (!match) return 0;
-  const powers: Record<string, number> = { n: 1e-9, u: 1e-6, m: 1e-3, "": 1, k: 1e3, M: 1e6, G: 1e9, T: 1e12, P: 1e15, E: 1e18 };
+export function parseQuantity(text: string): number | undefined {
+  const match = /^([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)([num]|[kKMGTPE]i?|)$/.exec(text);
+  if (!match) return undefined;
+  const powers: Record<string, number> = { n: 1e-9, u: 1e-6, m: 1e-3, "": 1, k: 1e3, K: 1e3, M: 1e6, G: 1e9, T: 1e12, P: 1e15, E: 1e18 };
   const suffix = match[2]!;
   const factor = suffix.endsWith("i") ? 1024 ** ("KMGTPE".indexOf(suffix[0]!.toUpperCase()) + 1) : powers[suffix];
   return Number(match[1]) * (factor ?? 1);
+}
+
+// The same, with 0 for a missing or invalid quantity.
+export function quantity(text: string | number | undefined): number {
+  return parseQuantity(String(text)) ?? 0;
 }
 
 // Formats a count with a regular noun: "1 pod", "2 pods".
@@ -79,50 +83,6 @@ export function withoutManagedFields(yaml: string): string {
     if (!skipping) out.push(line);
   }
   return out.join("\n");
-}
-
-export interface Head {
-  apiVersion: string;
-  kind: string;
-  name: string;
-  namespace: string;
-}
-
-function scalar(text: string): string {
-  return text
-    .replace(/\s#.*$/, "")
-    .trim()
-    .replace(/^(["'])(.*)\1$/, "$2");
-}
-
-// Extracts a manifest's type, name and namespace without a full YAML parser. Missing fields are "".
-export function headOf(yaml: string): Head {
-  const head: Head = { apiVersion: "", kind: "", name: "", namespace: "" };
-  let inMetadata = false;
-  let indent = 0;
-  for (const line of yaml.split("\n")) {
-    const match = /^(\s*)([A-Za-z]+):(.*)$/.exec(line);
-    if (!match || line.trim().startsWith("#")) continue;
-    const [, space, key, value] = match as unknown as [string, string, string, string];
-    if (space === "") {
-      inMetadata = key === "metadata";
-      indent = 0;
-      if (key === "apiVersion" || key === "kind") head[key] = scalar(value);
-      if (inMetadata && value.includes("{")) {
-        head.name = scalar(/\bname:\s*([^,}]+)/.exec(value)?.[1] ?? "");
-        head.namespace = scalar(/\bnamespace:\s*([^,}]+)/.exec(value)?.[1] ?? "");
-      }
-    } else if (inMetadata) {
-      indent ||= space.length;
-      if (space.length === indent && (key === "name" || key === "namespace")) head[key] = scalar(value);
-    }
-  }
-  return head;
-}
-
-// Splits a YAML stream into its non-empty documents.
-export function documentsOf(yaml: string): string[] {
-  return yaml.split(/^---.*$/m).filter((text) => text.replace(/^[ \t]*#.*$/gm, "").trim());
 }
 
 export interface Difference {

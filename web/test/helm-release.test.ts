@@ -15,6 +15,8 @@ test("a hostile release record is refused or reduced to text", async () => {
 test("a hostile release cannot freeze the page", async () => {
   assert.equal(objectsOf("\n".repeat(1e6) + `kind: a${" ".repeat(1e6)}b\nmetadata: {name: c}`).length, 1);
   assert.throws(() => objectsOf("a\n---\n".repeat(20_000)), /more than/);
+  assert.throws(() => objectsOf("a: b\n".repeat(2e6)), /more than/);
+  assert.equal(objectsOf(`data:\n${"  a: b\n".repeat(2e6)}kind: a\nmetadata: {name: c}\nspec:\n${"- b\n".repeat(2e6)}`).length, 1);
   assert.equal((await decodeRelease(stored(JSON.stringify({ info: { description: "a".repeat(1e6) } })))).description.length, 1000);
 });
 
@@ -28,4 +30,25 @@ test("neither an error nor a description quotes the values", async () => {
 test("values keep their types in YAML", () => {
   const values = { image: "shop:1", tag: "1.0", on: true, none: {}, list: [{ a: "no", b: null }, [1, 2]] };
   assert.equal(toYaml(values), 'image: shop:1\ntag: "1.0"\n"on": true\nnone: {}\nlist:\n  - a: "no"\n    b: null\n  - - 1\n    - 2\n');
+});
+
+test("a manifest's objects are found in any style of YAML", () => {
+  const manifest = `---
+# Source: a.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  labels:
+    name: wrong
+  name: "web" # right
+  namespace: shop
+---
+# nothing
+---
+{"kind": "Pod", "apiVersion": "v1", "metadata": {"labels": {"name": "wrong"}, "name": 1.10}}
+`;
+  assert.deepEqual(objectsOf(manifest), [
+    { apiVersion: "apps/v1", kind: "Deployment", name: "web", namespace: "shop" },
+    { apiVersion: "v1", kind: "Pod", name: "1.10", namespace: "" },
+  ]);
 });

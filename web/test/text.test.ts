@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { age, bytes, countOf, differences, documentsOf, headOf, pluralTitle, quantity, tails, withoutManagedFields } from "../src/text";
+import { age, bytes, countOf, differences, pluralTitle, quantity, tails, withoutManagedFields } from "../src/text";
 
 test("ages have two units while the first is small", () => {
   const now = Date.parse("2026-12-18T12:00:00Z");
@@ -42,25 +42,6 @@ data:
   const left = withoutManagedFields(yaml);
   assert.ok(!left.includes("kubectl") && !left.includes("f:data"));
   assert.ok(left.includes("managedFields: mine") && left.includes("managedFields: kept") && left.includes("  name: x"));
-});
-
-test("which object a document is", () => {
-  const block = `# a comment
-apiVersion: apps/v1
-kind: Deployment
-metadata:
-  labels:
-    name: wrong
-  name: "web" # right
-  namespace: shop
-spec:
-  template:
-    metadata:
-      name: wrong`;
-  assert.deepEqual(headOf(block), { apiVersion: "apps/v1", kind: "Deployment", name: "web", namespace: "shop" });
-  const flow = "kind: Pod\napiVersion: v1\nmetadata: {name: a, namespace: b}";
-  assert.deepEqual(headOf(flow), { apiVersion: "v1", kind: "Pod", name: "a", namespace: "b" });
-  assert.equal(documentsOf("---\na: 1\n---\n# nothing\n---\nb: 2\n").length, 2);
 });
 
 test("differences name list elements and leave out what writes leave behind", () => {

@@ -1,0 +1,11 @@
+"""The dashboard's lists, global search and Traffic view, while the cluster changes behind them."""
+import pytest
+
+from browser import each_flow
+
+pytestmark = [pytest.mark.full, pytest.mark.long]
+
+
+@each_flow("list_flows.mjs")
+def test_list(run_flow, flow):
+    run_flow(flow)
