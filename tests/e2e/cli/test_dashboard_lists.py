@@ -9,3 +9,8 @@ pytestmark = [pytest.mark.full, pytest.mark.long]
 @each_flow("list_flows.mjs")
 def test_list(run_flow, flow):
     run_flow(flow)
+
+
+@each_flow("search_flows.mjs")
+def test_search(run_flow, flow):
+    run_flow(flow)
