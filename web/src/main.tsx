@@ -109,7 +109,7 @@ function App(): JSX.Element {
     followKinds();
     void monitorConnection();
     void pollHistory();
-    startSampling();
+    setTimeout(startSampling, 1000); // the first view needs the browser's few connections
   }, [entered.value]);
   return entered.value ? <Frame /> : <Login />;
 }

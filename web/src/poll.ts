@@ -75,8 +75,9 @@ export function startPoll<T>(read: Read<T>, intervalMs: number): Poller<T> {
       const began = Date.now();
       try {
         last.value = { value: await read(stopped.signal), status: LIVE };
-        await sleep(Math.min(MAX_PAUSE, 4 * (Date.now() - began)), stopped.signal); // however often refresh() is called
-        if (intervalMs !== Infinity) await sleep(intervalMs, wake);
+        const took = Date.now() - began;
+        await sleep(Math.min(MAX_PAUSE, took), stopped.signal); // however often refresh() is called
+        if (intervalMs !== Infinity) await sleep(Math.max(intervalMs, Math.min(MAX_PAUSE, 4 * took)), wake);
         else if (!wake.aborted) await new Promise((resolve) => wake.addEventListener("abort", resolve));
       } catch (e) {
         if (stopped.signal.aborted) return;

@@ -101,6 +101,18 @@ export const flows = {
     }
   },
 
+  async "an old tab starts again if its port leads to another cluster"({ page, see, cluster }) {
+    await page.route("**/page/cluster", async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, json: { ...(await response.json()), context: "elsewhere" } });
+    });
+    const link = await cluster.start_open();
+    await see("The login has ended");
+    await Promise.all([page.waitForEvent("load"), page.evaluate((to) => location.assign(to), link)]);
+    await page.getByRole("link", { name: "elsewhere" }).waitFor();
+    await inState(page, "live");
+  },
+
   async "a new link works on the login page"({ page, see, cluster }) {
     const link = await cluster.start_open();
     await page.reload();
