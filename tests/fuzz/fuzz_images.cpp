@@ -25,7 +25,6 @@ namespace {
 UnpackLimits small_limits() {
   UnpackLimits limits;
   limits.layer_bytes = 1U << 20U;
-  limits.layer_entries = 200;
   return limits;
 }
 

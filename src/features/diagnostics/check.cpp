@@ -3,10 +3,13 @@
 #include <sched.h>
 #include <unistd.h>
 
+#include <filesystem>
+
 #include "commands.hpp"
 #include "disk_writes.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/file_systems.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/program.hpp"
@@ -93,8 +96,41 @@ Requirement check_cri_runtime(const std::string& socket) {
                            "pods cannot start; see the log of that runtime"});
 }
 
+Requirement describe_file_system(const sys::FileSystemSupport& found, std::string_view remedy) {
+  const auto row = [&](Requirement::Outcome result, const std::string& cause, const char* impact) {
+    return Requirement{"file system", result, found.describe(cause),
+                       fmt::format("{}; {}", impact, remedy)};
+  };
+  if (found.unusable) return row(Requirement::fail, *found.unusable, "pods cannot run");
+  if (found.incomplete) return row(Requirement::fail, *found.incomplete, "some images fail");
+  if (found.no_overlay) {
+    return row(Requirement::note, *found.no_overlay,
+               "containers get a full copy of their image, which is slower and uses more disk");
+  }
+  return {"file system", Requirement::pass, found.describe("overlayfs mounts the images")};
+}
+
+// Where pods would be stored: for root without a selected cluster, in both places.
+struct PodStorage {
+  std::optional<std::string> data_dir;  // of a server or agent
+  std::optional<localcluster::LocalCluster> cluster;
+};
+
+std::vector<Requirement> check_file_systems(const PodStorage& storage) {
+  std::vector<Requirement> checks;
+  if (const auto& path = storage.data_dir; path && agent::last_runtime_socket(*path).empty()) {
+    for (const auto& found : sys::probe_file_systems(*path + "/containers", *path + "/images"))
+      checks.push_back(describe_file_system(found, "use a --data-dir on another file system"));
+  }
+  if (storage.cluster) {
+    for (const auto& found : localcluster::probe_file_systems(*storage.cluster))
+      checks.push_back(describe_file_system(found, localcluster::kOtherFileSystemAdvice));
+  }
+  return checks;
+}
+
 // `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
-std::vector<Requirement> check_requirements(const std::string& data_dir,
+std::vector<Requirement> check_requirements(const std::string& data_dir, const PodStorage& storage,
                                             const localcluster::DelegatedScope* rootless) {
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
@@ -117,6 +153,7 @@ std::vector<Requirement> check_requirements(const std::string& data_dir,
     }
     checks.push_back(std::move(one));
   }
+  std::ranges::move(check_file_systems(storage), std::back_inserter(checks));
   const std::string cri_socket = rootless ? "" : agent::last_runtime_socket(data_dir);
   checks.push_back(cri_socket.empty() ? check_container() : check_cri_runtime(cri_socket));
   return checks;
@@ -132,7 +169,8 @@ Requirement check_subordinate_ids(const localcluster::IdMappings& mappings) {
 }
 
 // Runs the checks in namespaces like those of a local cluster's nodes.
-int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
+int check_for_local_clusters(const std::string& data_dir, const PodStorage& storage,
+                             const api::Value& document) {
   const localcluster::IdMappings id_mappings = localcluster::find_id_mappings();
   if (document.is_null()) {
     print_out("Requirements for {}local clusters (skiff up):\n",
@@ -144,7 +182,8 @@ int check_for_local_clusters(const std::string& data_dir, const api::Value& docu
   if (id_mappings.rootless) ids = check_subordinate_ids(id_mappings);
   const auto code =
       localcluster::run_as_namespace_root(id_mappings, CLONE_NEWNS | CLONE_NEWNET, [&] {
-        auto checks = check_requirements(data_dir, id_mappings.rootless ? &scope : nullptr);
+        auto checks =
+            check_requirements(data_dir, storage, id_mappings.rootless ? &scope : nullptr);
         if (ids) checks.push_back(*ids);
         return report_requirements(checks, document);
       });
@@ -184,9 +223,18 @@ Result<int> check_main(cmdutil::CommandLine& line) {
     if (const auto writes = fetch_write_summary(target.data_dir))
       document.set("writes", describe_writes(*writes));
   }
+  PodStorage storage;
+  if (!local) storage.data_dir = target.data_dir;
+  if (target.managed) {
+    storage.cluster =
+        localcluster::LocalCluster::at(std::filesystem::path(target.data_dir).parent_path());
+  } else if (selector.data_dir.empty()) {
+    storage.cluster =
+        localcluster::LocalCluster::at(localcluster::clusters_directory() + "/default");
+  }
   const int code =
-      local ? check_for_local_clusters(target.data_dir, document)
-            : report_requirements(check_requirements(target.data_dir, nullptr), document);
+      local ? check_for_local_clusters(target.data_dir, storage, document)
+            : report_requirements(check_requirements(target.data_dir, storage, nullptr), document);
   if (may_be_running && !output.json()) print_writes(target.data_dir);
   return code;
 }

@@ -12,13 +12,11 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <filesystem>
 
 #include "firewall/query.hpp"
 #include "run_in_child.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
 #include "skiff/lib/linux/kernel.hpp"
-#include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/security.hpp"
 
 namespace skiff::sys {
@@ -47,37 +45,11 @@ Finding check_user_namespaces() {
                  "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
 }
 
-// Mounts and writes to an overlay in `directory`, in a new mount namespace. Call in a child.
-int try_overlay(const char* directory, const char* options) {
-  if (::unshare(CLONE_NEWNS) != 0) return errno;
-  if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
-  if (::chdir(directory) != 0) return errno;
-  for (const char* dir : {"l", "u", "w", "m"}) {
-    if (::mkdir(dir, 0755) != 0 && errno != EEXIST) return errno;
-  }
-  if (::mount("overlay", "m", "overlay", 0, options) != 0) return errno;
-  int fd = ::open("m/probe", O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
-  return fd >= 0 ? 0 : errno;
-}
-
-std::string probe_options() { return overlay_options({"l"}, "u", "w"); }
-
 // Covers /tmp with a tmpfs, in a new mount namespace. Call in a child.
 int mount_private_tmp() {
   if (::unshare(CLONE_NEWNS) != 0) return errno;
   if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
   return ::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0 ? errno : 0;
-}
-
-Finding check_overlay() {
-  const std::string options = probe_options();
-  const int error = run_in_child([&] {
-    const int failed = mount_private_tmp();
-    return failed ? failed : try_overlay("/tmp", options.c_str());
-  });
-  return finding("overlayfs", error, "mounted and written to",
-                 "each container gets a full copy of its image instead: slower starts, more disk; "
-                 "load the overlay module, or use a data directory that overlayfs accepts");
 }
 
 // `ip netns exec` mounts a new /sys, which hides the cgroup mounts, so skiff mounts them elsewhere.
@@ -192,22 +164,9 @@ Finding check_capabilities() {
 
 }  // namespace
 
-Result<void> probe_overlay(const std::string& directory) {
-  std::string probe = directory + "/overlay-probe";
-  std::error_code ignored;
-  std::filesystem::remove_all(probe, ignored);
-  if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + probe);
-  const std::string options = probe_options();
-  int error = run_in_child([&] { return try_overlay(probe.c_str(), options.c_str()); });
-  std::filesystem::remove_all(probe, ignored);
-  if (error) return errno_error(error, "failed to mount an overlay below " + directory);
-  return {};
-}
-
 std::vector<Finding> check_host() {
-  return {check_capabilities(),   check_namespaces(), check_user_namespaces(),
-          check_kernel_version(), check_overlay(),    check_cgroups(),
-          check_seccomp(),        check_nftables(),   check_forwarding()};
+  return {check_capabilities(), check_namespaces(), check_user_namespaces(), check_kernel_version(),
+          check_cgroups(),      check_seccomp(),    check_nftables(),        check_forwarding()};
 }
 
 }  // namespace skiff::sys

@@ -129,11 +129,9 @@ void json_fields(api::JsonFields& f, ImageConfig& c);
 // As in `skiff image ls` and the node API: without the configuration, layers and access.
 void json_fields(api::JsonFields& f, Image& image);
 
-// Limits against hostile archives (zip bombs and the like).
+// The free disk bounds the size of a layer.
 struct UnpackLimits {
-  std::uint64_t layer_bytes = 16ULL << 30;  // unpacked
-  std::uint64_t layer_entries = 2'000'000;
-  std::uint64_t ratio = 1000;               // maximum compression ratio, checked beyond 64 MiB
+  std::uint64_t layer_bytes = UINT64_MAX;   // unpacked; fuzzers set less
   std::uint64_t document_bytes = 8U << 20;  // a manifest or configuration
   std::uint64_t path_bytes = 4096;
 };

@@ -228,7 +228,7 @@ Result<int> trim_cache_main(cmdutil::CommandLine& line) {
 }
 
 Task<bool> trim_image_cache(Env env, LocalCluster cluster) {
-  const sys::Program trim{.argv = {cluster.file("skiff"), kTrimCacheCommand, cluster.directory()},
+  const sys::Program trim{.argv = {"/proc/self/exe", kTrimCacheCommand, cluster.directory()},
                           .timeout = 1h};
   IsolatedCalls calls(env);
   const Result<sys::ProgramResult> done = co_await calls.run(

@@ -29,6 +29,7 @@
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
+#include "skiff/features/localcluster/file_systems.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -402,6 +403,9 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
     co_return Error{Code::already_exists, "the cluster \"" + cluster.name() + "\" already exists"};
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
   Result<LocalClusterSettings> wanted = settings_for(cluster, requested);
+  if (wanted && cluster.supervisor() == 0) {
+    if (const auto usable = require_usable_file_systems(cluster); !usable) wanted = usable.error();
+  }
   if (!wanted && requested.is_new_copy) co_return discard_cluster(cluster, wanted.error());
   SKIFF_CO_TRY(LocalClusterSettings settings, std::move(wanted));
   SKIFF_CO_TRY(const StartGoal goal, start_goal(requested, is_new));

@@ -5,11 +5,13 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include <fstream>
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/mount_attributes.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
@@ -33,6 +35,17 @@ Result<void> repeat_entry(const fs::path& from, const fs::path& to) {
   const int r =
       sys::real_system().mount(from.c_str(), to.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
   return r < 0 ? errno_error(-r, "failed to mount " + to.string()) : Result<void>();
+}
+
+// On a file system that is mounted noexec, the nodes' copy of the executable cannot run. A mount of
+// the original can.
+Result<void> make_executable(const std::string& copy) {
+  if (::access(copy.c_str(), X_OK) == 0 || errno != EACCES) return {};
+  std::error_code ec;
+  const fs::path original = fs::read_symlink("/proc/self/exe", ec);
+  int r = sys::real_system().mount(original.c_str(), copy.c_str(), nullptr, MS_BIND, nullptr);
+  if (r >= 0) r = sys::remount_read_only(sys::real_system(), copy.c_str());
+  return r < 0 ? errno_error(-r, "failed to mount " + copy) : Result<void>();
 }
 
 }  // namespace
@@ -89,6 +102,7 @@ Result<void> allow_mount_point(const fs::path& target) {
 }
 
 Result<void> mount_node_directories(const std::string& directory) {
+  SKIFF_CHECK(make_executable(directory + "/skiff"));
   SKIFF_TRY(const std::vector<std::string> names, files::list(directory));
   for (const std::string& name : names) {
     const std::string path = directory + "/" + name;

@@ -8,6 +8,7 @@
 #include "cluster/staging.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/runtime/layers.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -47,6 +48,7 @@ constexpr const char* kCompressedLayers[] = {"node-*/images/packed/*"};
 // What pods and images have written. Nodes follow no links in there.
 constexpr const char* kPodData[] = {"node-*/storage/*/*", "node-*/images/layers/*/*",
                                     "node-*/kubelet/pods/*/volumes/kubernetes.io~empty-dir/*/*"};
+constexpr const char* kLayers[] = {"node-*/images/layers/*", "layers/*"};  // or of a cache
 // Where a node writes in its own root directory, apart from the top level.
 constexpr const char* kWrittenInRoot[] = {"etc/*", "var/*", "var/lib/*"};
 
@@ -122,8 +124,13 @@ Result<void> check_portable(const sys::TreeEntry& entry, const std::string& dire
   return invalid(entry.path + " is a link or special file where nodes write their own files");
 }
 
+std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry) {
+  if (!is_covered(kLayers, entry.path)) return {entry};
+  using enum runtime::LayerPart;
+  return runtime::with_marker_files(entry, matches_exactly(kLayers, entry.path) ? root : content);
+}
+
 bool adapt_xattrs(sys::TreeEntry& entry, bool rootless) {
-  constexpr const char* kLayers[] = {"node-*/images/layers/*", "layers/*"};  // or of a cache
   bool complete = true;
   for (auto& [name, value] : std::exchange(entry.xattrs, {})) {
     std::string_view rest = name;

@@ -29,6 +29,9 @@ bool is_node_system_file(std::string_view path);
 // of the cluster's directory, which is `directory` on the nodes ("": not known yet).
 Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory);
 
+// What stands for `entry` on a file system that overlayfs cannot use.
+std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry);
+
 // Gives the overlayfs attributes of image layers the prefix that the importing user's nodes read.
 // Returns false if it had to remove other attributes that need root.
 bool adapt_xattrs(sys::TreeEntry& entry, bool rootless);

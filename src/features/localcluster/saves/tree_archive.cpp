@@ -10,8 +10,10 @@
 #include <cerrno>
 #include <memory>
 
+#include "saves/layout.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/linux/file_system.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -179,6 +181,7 @@ Result<void> write_archive(const std::string& root, const sys::TreeFilter& filte
 Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& admit) {
   SKIFF_CHECK(verify_checksum(fd));
   if (::mkdir(root.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + root);
+  const bool has_overlayfs = !sys::probe_file_system(root).no_overlay;
   SKIFF_TRY(sys::TreeWriter writer, sys::TreeWriter::open(root));
   const ArchiveHandle handle(archive_read_new(), archive_read_free);
   archive* a = handle.get();
@@ -196,7 +199,11 @@ Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& 
     SKIFF_TRY(sys::TreeEntry entry, entry_of(header));
     SKIFF_TRY(const bool wanted, admit(entry));
     if (!wanted) continue;
-    SKIFF_CHECK(writer.add(entry, [&](int file) { return extract_content(a, entry, file); }));
+    for (const auto& one : has_overlayfs ? std::vector{entry} : adapt_without_overlayfs(entry)) {
+      SKIFF_CHECK(writer.add(one, [&](int file) {
+        return one.path == entry.path ? extract_content(a, entry, file) : Result<void>();
+      }));
+    }
   }
 }
 

@@ -12,7 +12,8 @@ namespace skiff::localcluster {
 Result<void> write_archive(const std::string& root, const sys::TreeFilter& filter, int fd);
 
 // Verifies the checksum of the untrusted regular file `fd`, and extracts it into the new directory
-// `root`. `admit` may change or refuse each entry, and returns false to leave out a file.
+// `root`. `admit` may change or refuse each entry, and returns false to leave out a file. Image
+// layers get the form that the file system supports.
 using EntryCheck = std::function<Result<bool>(sys::TreeEntry& entry)>;
 Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& admit);
 

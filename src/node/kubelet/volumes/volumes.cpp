@@ -14,9 +14,9 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
-#include "skiff/lib/linux/overlay.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/node/kubelet/memory_dir.hpp"
+#include "skiff/node/runtime/layers.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/shared_paths.hpp"
 
@@ -53,10 +53,7 @@ Result<void> remove_tree(const std::string& path) {
 Result<void> mount_layers(const std::string& path, const std::vector<std::string>& layers) {
   if (!is_mounted(path)) {
     SKIFF_CHECK(make_directory(path, 0755, -1));
-    if (layers.size() != 1) return sys::mount_read_only_overlay(layers, path);
-    if (::mount(layers[0].c_str(), path.c_str(), nullptr, MS_BIND, nullptr) != 0) {
-      return errno_error(errno, "failed to mount a layer on " + path);
-    }
+    SKIFF_CHECK(runtime::mount_layers(layers, path));
   }
   const int status = sys::remount_read_only(sys::real_system(), path.c_str());
   if (status < 0) return errno_error(-status, "failed to make " + path + " read-only");

@@ -9,6 +9,7 @@
 #include "cri/files.hpp"
 #include "cri/hooks.hpp"
 #include "image/layer_stack.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/security.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/linux/users.hpp"
@@ -114,7 +115,10 @@ LaunchContext launch_context(const ContainerContext& s) {
 Result<void> make_root(const ContainerContext& s) {
   RootSource root = root_source(s);
   SKIFF_CHECK(make_directories(root.path));
-  if (root.lower_dirs.empty()) return copy_layers(s.config.rootfs.lower_dirs, root.path);
+  if (root.lower_dirs.empty()) {
+    SKIFF_CHECK(copy_layers(s.config.rootfs.lower_dirs, root.path));
+    return write_text(s.layout.copy_size(s.id), fmt::to_string(sys::tree_usage(root.path).bytes));
+  }
   SKIFF_CHECK(make_directories(root.upper_dir));
   SKIFF_CHECK(make_directories(root.work_dir));
   // The overlay's top directory has the upper one's owner and mode: make it the image's.
@@ -214,6 +218,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   SKIFF_CHECK(write_config(s, dir, json, bytes));
   SKIFF_CHECK(make_cgroup(s, config));
   PreparedContainer out;
+  out.overlay = s.overlay;
   out.state_bytes = bytes;
   SKIFF_TRY(out.plan, plan_launch(config, context));
   out.user = in.user.uid;
@@ -244,7 +249,8 @@ void drop_process(ContainerConfig& config) {
                          .stop_signal = config.image_config.stop_signal};
 }
 
-Result<PreparedContainer> prepare_container(const ContainerContext& s, const HostPaths& paths) {
+Result<PreparedContainer> prepare_container(ContainerContext s, const HostPaths& paths) {
+  s.overlay = s.overlay && !has_marker_files(s.config.rootfs.lower_dirs);
   auto prepared = set_up_container(s, paths, s.layout.container(s.sandbox_id, s.id));
   if (!prepared) {
     (void)remove_container_files(s.layout, s.sandbox, s.sandbox_id, s.id, *s.cgroups);

@@ -158,6 +158,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
       PreparedContainer prepared,
       co_await isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work)));
   drop_process(c->status.config);
+  c->overlay = prepared.overlay;
   c->plan = std::move(prepared.plan);
   c->state_bytes = prepared.state_bytes;
   c->state_charge = state_account().charge(pod.name_space, pod.uid, c->state_bytes);

@@ -42,6 +42,10 @@ struct Layout {
   std::string layer(const std::string& container_id) const {
     return writable_layers() + "/" + container_id;
   }
+  // Holds the bytes that a copy of the image took, which the container has not written.
+  std::string copy_size(const std::string& container_id) const {
+    return layer(container_id) + "/copy-size";
+  }
   // The shared files of pods are on disk, because containers can write to them.
   std::string all_shared_files() const { return data_dir + "/sandboxes"; }
   std::string shared_files(const std::string& id) const { return all_shared_files() + "/" + id; }
@@ -129,13 +133,13 @@ struct ContainerContext {
 // a container is prepared, only its config.json is asked for them.
 void drop_process(ContainerConfig& config);
 struct PreparedContainer {
+  bool overlay = true;  // false if its root is a copy of the image
   std::uint64_t state_bytes = 0;
   LaunchPlan plan;
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;
 };
-Result<PreparedContainer> prepare_container(const ContainerContext& context,
-                                            const HostPaths& paths);
+Result<PreparedContainer> prepare_container(ContainerContext context, const HostPaths& paths);
 // Rebuilds the plan from the bundle, after a restart between create and start.
 Result<LaunchPlan> load_plan(const ContainerContext& context);
 Result<LaunchPlan> exec_plan(const ContainerContext& context,
@@ -150,8 +154,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
 Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
                                           std::vector<std::string>& canonical);
 
-// Copies layers on top of each other into `target`, applying whiteouts. Used where overlayfs is
-// unavailable.
+// Copies the merged view of the layers into `target`, which must be empty or absent.
 Result<void> copy_layers(const std::vector<std::string>& lower_dirs, const std::string& target);
 
 // The exit record a shim leaves.

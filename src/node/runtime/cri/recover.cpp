@@ -9,6 +9,7 @@
 #include "cri/runtime_impl.hpp"
 #include "cri/shim_client.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/linux/file_system.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -36,8 +37,7 @@ struct RecoveredSandbox {
 };
 struct RecoveredState {
   std::vector<RecoveredSandbox> sandboxes;
-  bool overlay = true;
-  std::string overlay_error;
+  sys::FileSystemSupport file_system;
 };
 
 // Without its record a running pod would be removed, so a field that this version cannot read
@@ -102,10 +102,7 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
       return errno_error(errno, "failed to set the mode of " + path);
   }
   RecoveredState found;
-  if (auto probed = sys::probe_overlay(layout.data_dir); !probed) {
-    found.overlay = false;
-    found.overlay_error = probed.error().message;
-  }
+  found.file_system = sys::probe_file_system(layout.writable_layers());
   for (const auto& id : files::list_or_empty(layout.sandboxes())) {
     RecoveredSandbox s;
     s.id = id;
@@ -128,6 +125,21 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
     found.sandboxes.push_back(std::move(s));
   }
   return found;
+}
+
+void log_shortcomings(const sys::FileSystemSupport& found) {
+  if (found.unusable) {
+    log::error("runtime", "no container can run; use another --data-dir",
+               {{"error", found.describe(*found.unusable)}});
+  } else if (found.incomplete) {
+    log::warn("runtime", "some images will fail; use another --data-dir",
+              {{"error", found.describe(*found.incomplete)}});
+  } else if (found.no_overlay) {
+    log::warn("runtime",
+              "overlayfs is unavailable; each container gets a full copy of its image, which is "
+              "slower and uses more disk space",
+              {{"error", found.describe(*found.no_overlay)}});
+  }
 }
 
 std::string prepare_netns_directory(const std::string& wanted, const std::string& fallback) {
@@ -350,13 +362,8 @@ Task<Result<void>> RuntimeImpl::recover() {
   SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run([layout = layout_] {
     return open_state_directory(layout);
   }));
-  overlay_ = found.overlay;
-  if (!overlay_) {
-    log::warn("runtime",
-              "overlayfs is unavailable; each container gets a full copy of its image, which is "
-              "slower and uses more disk space",
-              {{"error", found.overlay_error}});
-  }
+  overlay_ = !found.file_system.no_overlay;
+  log_shortcomings(found.file_system);
   const TimePoint deadline = env_.clock->now() + recovery_timeout;
   for (auto& f : found.sandboxes) {
     if (!f.record) {

@@ -1,6 +1,8 @@
 // Resource usage of containers and pod sandboxes.
 #include "cri/runtime_impl.hpp"
 
+#include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 
 namespace skiff::runtime {
@@ -8,9 +10,15 @@ namespace {
 
 struct StatsTarget {
   std::string group;
-  std::string layer;
   ContainerUsage usage;
 };
+
+// Includes anonymous volumes. A copy of the image does not count against the pod's limits.
+std::uint64_t written_bytes(const Layout& layout, const std::string& id) {
+  const std::uint64_t used = sys::tree_usage(layout.layer(id)).bytes;
+  const auto copied = parse_integer<std::uint64_t>(files::read_or_empty(layout.copy_size(id)));
+  return used - std::min(used, copied.value_or(0));
+}
 
 }  // namespace
 
@@ -23,20 +31,19 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     if (!sandbox) continue;
     StatsTarget target;
     target.group = container_cgroup((*sandbox)->status.config, id);
-    target.layer = layout_.layer(id);  // includes anonymous volumes
     target.usage.container_id = id;
     target.usage.sandbox_id = c->status.sandbox_id;
     target.usage.name = c->status.config.name;
     targets.push_back(std::move(target));
   }
   // Rates need the time of each reading, and scanning the layers between them can take seconds.
-  auto work = [targets, clock = env_.clock, cgroups = cgroups_.get()]() mutable {
+  auto work = [targets, layout = layout_, clock = env_.clock, cgroups = cgroups_.get()]() mutable {
     std::vector<ContainerUsage> out;
     for (auto& target : targets) {
       auto stats = cgroups->stats(target.group);
       if (!stats) continue;  // the container has exited
       target.usage.usage = Usage{std::move(*stats), clock->wall()};
-      target.usage.writable_layer_bytes = sys::tree_usage(target.layer).bytes;
+      target.usage.writable_layer_bytes = written_bytes(layout, target.usage.container_id);
       out.push_back(std::move(target.usage));
     }
     return out;
@@ -63,7 +70,7 @@ Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {
   auto work = [layout = layout_, sandbox_id, running]() -> Result<SandboxDiskUsage> {
     SandboxDiskUsage out;
     for (const auto& [name, id] : running) {
-      out.containers[name] = sys::tree_usage(layout.layer(id)).bytes;
+      out.containers[name] = written_bytes(layout, id);
     }
     const std::string shared = layout.shared_files(sandbox_id);
     for (const char* file : shared_file_names) out.shared_files += sys::file_usage(shared + file);

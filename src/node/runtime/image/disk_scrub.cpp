@@ -99,7 +99,18 @@ LayerChecksums layer_checksums(const std::string& layer, LayerCheck check, Pace*
     content += S_ISREG(st.st_mode) && st.st_size > 0 ? hash_file(file, hash, pace, buffer) : hash;
     return true;
   };
-  sys::for_each_entry(layer, visit);
+  // Marker files count as what they stand for, so an import can convert a layer. To release 0.2.0,
+  // which cannot use them, such a layer looks damaged.
+  const bool may_have_markers = has_marker_files({layer});
+  sys::for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    if (!may_have_markers) return visit(path, st);
+    const auto [parent, name] = split_path(path);
+    if (!is_marker(name, st) || st.st_size != 0) return visit(path, st);
+    if (name.starts_with(flag_marker(""))) return true;
+    struct stat whiteout = st;
+    whiteout.st_mode = S_IFCHR;
+    return visit(parent + "/" + name.substr(kWhiteoutPrefix.size()), whiteout);
+  });
   return {size, fmt::format("{:016x}", metadata), fmt::format("{:016x}", content)};
 }
 

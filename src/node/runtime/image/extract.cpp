@@ -52,6 +52,18 @@ bool remove_entry(int parent, const std::string& name) {
   return ::unlinkat(parent, name.c_str(), AT_REMOVEDIR) == 0;
 }
 
+// Opens a marker file (layer_stack.hpp) of the layer `root` for writing. Sets errno on failure.
+UniqueFd add_marker(int root, int directory, const std::string& name) {
+  const auto create = [](int at, const std::string& file) {
+    return UniqueFd(::openat(at, file.c_str(), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+  };
+  return create(root, flag_marker(kMarkersFlag)) ? create(directory, name) : UniqueFd();
+}
+
+bool add_flag(int root, int directory, std::string_view flag) {
+  return set_layer_flag(directory, flag) || add_marker(root, directory, flag_marker(flag));
+}
+
 // The attributes of overlayfs and of security modules would let a layer control the host's
 // behavior.
 bool allowed_xattr(std::string_view name) {
@@ -69,7 +81,7 @@ Result<void> set_meta(const UniqueFd& root, int directory, const std::string& na
       fd >= 0 ? ::fchown(fd, meta.uid, meta.gid)
               : ::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW);
   if (owned != 0 && (meta.uid != 0 || meta.gid != 0)) {
-    set_layer_flag(root.get(), kLostOwnersFlag);
+    add_flag(root.get(), root.get(), kLostOwnersFlag);
   }
   if (!meta.xattrs.empty() && (S_ISREG(type) || S_ISDIR(type))) {
     const UniqueFd file(::openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
@@ -91,19 +103,6 @@ Result<void> set_meta(const UniqueFd& root, int directory, const std::string& na
   return {};
 }
 
-// A directory that replaces a whiteout must still hide the lower layers.
-Result<UniqueFd> make_subdirectory(int parent, const std::string& name) {
-  const bool whiteout = is_whiteout(entry_status(parent, name));
-  if (whiteout) ::unlinkat(parent, name.c_str(), 0);
-  if (::mkdirat(parent, name.c_str(), 0700) != 0)
-    return unpack_error("creating the directory", name);
-  UniqueFd fd = open_subdirectory(parent, name);
-  if (!fd || (whiteout && !set_layer_flag(fd.get(), kOpaqueFlag))) {
-    return unpack_error("creating the directory", name);
-  }
-  return fd;
-}
-
 }  // namespace
 
 Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
@@ -113,8 +112,7 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
   for (const std::string_view part : split_nonempty(path, "/")) {
     if (part == ".") continue;
     if (part == "..") {
-      if (parts.empty()) return unsafe_path;
-      parts.pop_back();
+      if (!parts.empty()) parts.pop_back();
     } else {
       if (part.size() > 255) return unsafe_path;
       parts.push_back(part);
@@ -143,6 +141,19 @@ Result<std::string> Extractor::resolve(const std::string& path) const {
   return resolved;
 }
 
+// A directory that replaces a whiteout must still hide the lower layers.
+Result<UniqueFd> Extractor::make_subdirectory(int parent, const std::string& name) const {
+  const bool whiteout = is_whiteout(entry_status(parent, name));
+  if (whiteout) ::unlinkat(parent, name.c_str(), 0);
+  if (::mkdirat(parent, name.c_str(), 0700) != 0)
+    return unpack_error("creating the directory", name);
+  UniqueFd fd = open_subdirectory(parent, name);
+  if (!fd || (whiteout && !add_flag(root(), fd.get(), kOpaqueFlag))) {
+    return unpack_error("creating the directory", name);
+  }
+  return fd;
+}
+
 Result<UniqueFd> Extractor::open_directory(const std::string& path, bool create) const {
   UniqueFd at = open_subdirectory(root_.get(), ".");
   for (const auto& name : split_nonempty<std::string>(path, "/")) {
@@ -151,8 +162,8 @@ Result<UniqueFd> Extractor::open_directory(const std::string& path, bool create)
     if (!next) {
       SKIFF_TRY(next, make_subdirectory(at.get(), name));
       ::fchmod(next.get(), 0755);
-      // On a file system without extended attributes the directory keeps this default mode.
-      set_layer_flag(next.get(), kImplicitFlag);
+      if (!add_flag(root(), next.get(), kImplicitFlag))
+        return unpack_error("marking a parent", path);
     }
     at = std::move(next);
   }
@@ -231,8 +242,17 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
   SKIFF_TRY(const std::string resolved, resolve(parent));
   const auto from = open_directory(resolved, false);
   const struct stat st = entry_status(from ? from->get() : -1, name);
+  if (from && st.st_mode == 0 && entry_status(from->get(), whiteout_marker(name)).st_size > 0) {
+    // The target is itself a link to a lower layer.
+    SKIFF_TRY(const Entry at, replace(path));
+    const std::string marker = whiteout_marker(at.name);
+    ::unlinkat(at.directory, marker.c_str(), 0);
+    if (::linkat(from->get(), whiteout_marker(name).c_str(), at.directory, marker.c_str(), 0) == 0)
+      return {};
+    return unpack_error("linking to " + target, path);
+  }
   if (st.st_mode == 0 && trim(resolved, "/") == parent) return add_lower_link(path, target);
-  if (st.st_mode == 0 || is_whiteout(st)) {
+  if (st.st_mode == 0 || is_whiteout(st) || is_marker(name, st)) {
     return errno_error(ENOENT, fmt::format("failed to unpack {}: linking to {}", path, target));
   }
   SKIFF_TRY(const Entry at, replace(path));
@@ -244,12 +264,19 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
 }
 
 Result<void> Extractor::add_lower_link(const std::string& path, const std::string& target) {
-  return add_file(path, {}, [&](int fd) -> Result<void> {
-    if (!set_layer_flag(fd, kLowerLinkFlag) || !set_layer_flag(root_.get(), kLowerLinkFlag)) {
-      return unpack_error("linking to " + target, path);
-    }
+  if (!add_flag(root(), root(), kLowerLinkFlag)) return unpack_error("linking to " + target, path);
+  bool is_flagged = false;
+  SKIFF_CHECK(add_file(path, {}, [&](int fd) {
+    is_flagged = set_layer_flag(fd, kLowerLinkFlag);
     return files::write_all(fd, target, path);
-  });
+  }));
+  if (is_flagged) return {};
+  SKIFF_TRY(const Entry at, replace(path));
+  const std::string name = whiteout_marker(at.name);
+  ::unlinkat(at.directory, name.c_str(), 0);
+  const UniqueFd marker = add_marker(root(), at.directory, name);
+  if (!marker) return unpack_error("linking to " + target, path);
+  return files::write_all(marker.get(), target, path);
 }
 
 Result<void> Extractor::link_outside(const std::string& path, const std::string& source) {
@@ -283,7 +310,8 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
   // If the layer also adds this name, the new entry stays and hides the lower layers.
   const mode_t added = entry_status(at.directory, at.name).st_mode;
   if (S_ISDIR(added)) return make_opaque(path);
-  if (added == 0 && ::mknodat(at.directory, at.name.c_str(), S_IFCHR, 0) != 0) {
+  if (added == 0 && ::mknodat(at.directory, at.name.c_str(), S_IFCHR, 0) != 0 &&
+      !add_marker(root(), at.directory, whiteout_marker(at.name))) {
     return unpack_error("creating the whiteout", path);
   }
   return {};
@@ -292,7 +320,7 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
 Result<void> Extractor::make_opaque(const std::string& directory) {
   SKIFF_TRY(const std::string resolved, resolve(directory));
   SKIFF_TRY(const UniqueFd fd, open_directory(resolved, true));
-  if (!set_layer_flag(fd.get(), kOpaqueFlag)) return unpack_error("marking it opaque", directory);
+  if (!add_flag(root(), fd.get(), kOpaqueFlag)) return unpack_error("marking it opaque", directory);
   return {};
 }
 

@@ -25,8 +25,8 @@ struct FileMeta {
   std::vector<std::pair<std::string, std::string>> xattrs;
 };
 
-// "a/b" for "./a//b/", "/a/b" and "a/x/../b"; "" for the root itself. Code::invalid for a name that
-// escapes the root or holds a NUL byte.
+// "a/b" for "./a//b/", "/a/b", "a/x/../b" and, as in containerd, "../a/b"; "" for the root
+// itself. Code::invalid for a name that is too long or holds a NUL byte.
 Result<std::string> clean_path(std::string_view path, std::size_t max_bytes = 4096);
 
 // The character devices that an image may contain: null, zero, full, random, urandom and tty, which
@@ -37,6 +37,8 @@ class Extractor {
  public:
   // Opens an existing directory.
   static Result<Extractor> open(const std::string& directory);
+
+  int root() const noexcept { return root_.get(); }
 
   // Paths must come from clean_path() and must not be the root. Missing parents are created, and
   // symlinks in them are resolved within the directory. An existing entry is replaced, except that
@@ -77,6 +79,7 @@ class Extractor {
   Result<std::string> resolve(const std::string& path) const;
   // `path` comes from resolve().
   Result<UniqueFd> open_directory(const std::string& path, bool create) const;
+  Result<UniqueFd> make_subdirectory(int parent, const std::string& name) const;
   // Opens the parent directory of `path`.
   Result<Entry> open_parent(const std::string& path);
   // The same, and removes what is at `path`.

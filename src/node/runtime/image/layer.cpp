@@ -10,37 +10,67 @@
 
 #include "image/archive.hpp"
 #include "image/digest.hpp"
+#include "image/disk_space.hpp"
 #include "image/extract.hpp"
 #include "image/gzip.hpp"
+#include "image/layer_stack.hpp"
 #include "image/path_walk.hpp"
 #include "image/tar.hpp"
+#include "image/zstd.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-constexpr std::uint64_t kRatioCheckMinBytes = 64ULL << 20U;
-constexpr std::string_view kWhiteout = ".wh.";
 constexpr std::string_view kOpaque = ".wh..wh..opq";
 constexpr std::string_view kAufs = ".wh..wh.";  // aufs's own bookkeeping: not content
 
-Error limit_error(std::string_view what) {
-  return {Code::too_large, fmt::format("the image layer {}: it is corrupt or malicious", what)};
-}
+// Ends the unpacking of a layer before it fills the disk.
+class LayerSpace {
+ public:
+  LayerSpace(int directory, const UnpackLimits& limits)
+      : directory_(directory), total_(std::min(limits.layer_bytes, usable_disk_bytes(directory))) {}
 
-// Decompresses a layer blob into a tar stream, which it hashes, and counts the bytes of both.
+  // Holes count too, because the layer's checksum reads them.
+  Result<void> add_file(std::uint64_t size) {
+    if (size > total_ - file_bytes_) return exceeds_disk(file_bytes_ + size, total_);
+    file_bytes_ += size;
+    return {};
+  }
+
+  // Bytes of the tar stream. Other layers and programs fill the disk meanwhile.
+  Result<void> add_stream(std::uint64_t size) {
+    stream_bytes_ += size;
+    if (stream_bytes_ > total_) return exceeds_disk(stream_bytes_, total_);
+    if (usable_disk_bytes(directory_) >= size) return {};
+    return exceeds_disk(stream_bytes_, stream_bytes_ - size);
+  }
+
+  std::uint64_t file_bytes() const { return file_bytes_; }
+
+ private:
+  int directory_;
+  std::uint64_t total_;
+  std::uint64_t file_bytes_ = 0, stream_bytes_ = 0;
+};
+
+// Decompresses a layer blob into a tar stream, which it hashes.
 class Decompressor {
  public:
-  Decompressor(const ByteSource& source, const UnpackLimits& limits)
-      : source_(source), limits_(limits), reader_(archive_read_new()) {}
+  Decompressor(const ByteSource& source, LayerSpace& space)
+      : source_(source), space_(space), reader_(archive_read_new()) {}
 
   Result<void> open() {
-    while (start_.size() < kGzipMagic.size()) {
+    while (start_.size() < std::max(kGzipMagic.size(), kZstdMagicBytes)) {
       SKIFF_TRY(const auto bytes, source_());
       if (bytes.empty()) break;
       start_.append(bytes.data(), bytes.size());
     }
     if (start_.starts_with(kGzipMagic)) {
       gzip_.emplace([this] { return next(); });
+      return {};
+    }
+    if (is_zstd(start_)) {
+      zstd_.emplace([this] { return next(); });
       return {};
     }
     add_filters(reader_.get());
@@ -60,16 +90,11 @@ class Decompressor {
   // Empty at the end.
   Result<std::span<const char>> read() {
     if (ended_) return std::span<const char>{};
-    SKIFF_TRY(const auto bytes, gzip_ ? gzip_->read() : read_other_format());
+    SKIFF_TRY(const auto bytes, gzip_   ? gzip_->read()
+                                : zstd_ ? zstd_->read()
+                                        : read_other_format());
     ended_ = bytes.empty();
-    uncompressed_bytes_ += bytes.size();
-    if (uncompressed_bytes_ > limits_.layer_bytes) {
-      return limit_error(fmt::format("unpacks to more than {} bytes", limits_.layer_bytes));
-    }
-    if (uncompressed_bytes_ > kRatioCheckMinBytes &&
-        uncompressed_bytes_ / limits_.ratio > compressed_bytes_) {
-      return limit_error(fmt::format("unpacks to more than {} times its size", limits_.ratio));
-    }
+    SKIFF_CHECK(space_.add_stream(bytes.size()));
     tar_hash_.update({bytes.data(), bytes.size()});
     return bytes;
   }
@@ -90,10 +115,8 @@ class Decompressor {
 
  private:
   Result<std::span<const char>> next() {
-    const bool is_first = compressed_bytes_ == 0;
-    SKIFF_TRY(const auto bytes, is_first ? std::span<const char>(start_) : source_());
-    compressed_bytes_ += bytes.size();
-    return bytes;
+    if (std::exchange(is_started_, true)) return source_();
+    return std::span<const char>(start_);
   }
 
   Result<std::span<const char>> read_other_format() {
@@ -124,11 +147,12 @@ class Decompressor {
   }
 
   const ByteSource& source_;
-  const UnpackLimits& limits_;
+  LayerSpace& space_;
   std::string start_;  // what open() has read from `source_`
+  bool is_started_ = false;
   std::optional<GzipReader> gzip_;
+  std::optional<ZstdReader> zstd_;
   ArchiveReader reader_;  // for the other formats
-  std::uint64_t compressed_bytes_ = 0, uncompressed_bytes_ = 0;
   Sha256 tar_hash_;
   bool ended_ = false;
   std::optional<Error> error_;
@@ -137,20 +161,19 @@ class Decompressor {
 // Extracts the entries of the tar stream.
 class LayerWriter {
  public:
-  LayerWriter(Decompressor& decompressor, Extractor& out, const UnpackLimits& limits)
-      : out_(out), limits_(limits), tar_([&decompressor] { return decompressor.read(); }) {}
+  LayerWriter(Decompressor& decompressor, Extractor& out, LayerSpace& space,
+              const UnpackLimits& limits)
+      : out_(out),
+        space_(space),
+        limits_(limits),
+        tar_([&decompressor] { return decompressor.read(); }) {}
 
-  Result<std::uint64_t> run() {
-    for (std::uint64_t count = 0;; ++count) {
+  Result<void> run() {
+    for (;;) {
       SKIFF_TRY(const std::optional<TarEntry> entry, tar_.next());
-      if (!entry) break;
-      if (count >= limits_.layer_entries) {
-        return limit_error(fmt::format("has more than {} entries", limits_.layer_entries));
-      }
+      if (!entry) return out_.finish();
       SKIFF_CHECK(extract_entry(*entry));
     }
-    SKIFF_CHECK(out_.finish());
-    return size_;
   }
 
  private:
@@ -161,8 +184,8 @@ class LayerWriter {
     const auto [parent, name] = split_path(path);
     if (name == kOpaque) return out_.make_opaque(parent);
     if (name.starts_with(kAufs)) return {};
-    if (name.starts_with(kWhiteout)) {
-      const auto hidden = name.substr(kWhiteout.size());
+    if (name.starts_with(kWhiteoutPrefix)) {
+      const auto hidden = name.substr(kWhiteoutPrefix.size());
       if (hidden.empty() || hidden == "." || hidden == "..") {
         return Error{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
       }
@@ -191,11 +214,7 @@ class LayerWriter {
   }
 
   Result<void> extract_file(const TarEntry& entry, const std::string& path) {
-    const auto declared = static_cast<std::uint64_t>(entry.size);
-    if (declared > limits_.layer_bytes || size_ + declared > limits_.layer_bytes) {
-      return limit_error(fmt::format("holds more than {} bytes", limits_.layer_bytes));
-    }
-    size_ += declared;
+    SKIFF_CHECK(space_.add_file(static_cast<std::uint64_t>(entry.size)));
     return out_.add_file(path, entry.meta, [&](int fd) { return copy(fd, entry.size); });
   }
 
@@ -226,9 +245,9 @@ class LayerWriter {
   }
 
   Extractor& out_;
+  LayerSpace& space_;
   const UnpackLimits& limits_;
   TarReader tar_;
-  std::uint64_t size_ = 0;
 };
 
 }  // namespace
@@ -246,16 +265,12 @@ ByteSource read_from(int fd) {
 Result<UnpackedLayer> unpack_layer(const ByteSource& source, const std::string& directory,
                                    const UnpackLimits& limits) {
   SKIFF_TRY(auto out, Extractor::open(directory));
-  Decompressor decompressor(source, limits);
+  LayerSpace space(out.root(), limits);
+  Decompressor decompressor(source, space);
   SKIFF_CHECK(decompressor.open());
-  UnpackedLayer layer;
-  {
-    LayerWriter writer(decompressor, out, limits);
-    SKIFF_TRY(layer.size, writer.run());
-  }
+  SKIFF_CHECK(LayerWriter(decompressor, out, space, limits).run());
   SKIFF_CHECK(decompressor.drain());
-  layer.diff_id = decompressor.tar_digest();
-  return layer;
+  return UnpackedLayer{decompressor.tar_digest(), space.file_bytes()};
 }
 
 }  // namespace skiff::runtime

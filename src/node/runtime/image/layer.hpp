@@ -2,9 +2,10 @@
 //
 // Layers are untrusted: paths cannot escape the directory (parents are resolved beneath it, links
 // in them too), the only device nodes are those that every container has, extended attributes are
-// limited to user.*, ACLs and file capabilities, sizes and counts are bounded. Whiteouts (OCI
+// limited to user.*, ACLs and file capabilities, and the free disk bounds the size. Whiteouts (OCI
 // image-spec, layer.md) are converted to overlayfs format: a 0/0 character device for a removed
-// name, the xattr overlay.opaque for a replaced directory.
+// name, the xattr overlay.opaque for a replaced directory. Where the file system refuses those,
+// they stay marker files (layer_stack.hpp).
 #pragma once
 
 #include <cstdint>

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/xattr.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -13,6 +14,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "skiff/node/runtime/layers.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -21,6 +23,29 @@ namespace {
 constexpr std::array kOverlayPrefixes = {"trusted.overlay.", "user.overlay."};
 constexpr int kMaxInheritanceDepth = 64;           // limits the work that a hostile image can cause
 constexpr std::size_t kMaxListBytes = 16U << 20U;  // a LinkList or DirectoryList in memory
+
+bool is_regular_file(const std::string& path) {
+  struct stat st {};
+  return ::lstat(path.c_str(), &st) == 0 && S_ISREG(st.st_mode);
+}
+
+bool has_whiteout_marker(const std::string& directory, std::string_view name) {
+  return is_regular_file(directory + "/" + whiteout_marker(name));
+}
+
+// The path of the hard link to a lower layer that this entry of `layer` stands for, if any.
+std::optional<std::string> lower_link_at(const std::string& layer, const std::string& path,
+                                         const struct stat& st) {
+  if (!S_ISREG(st.st_mode) || st.st_size == 0) return std::nullopt;
+  const auto [parent, name] = split_path(path);
+  if (!is_marker(name, st)) {
+    return has_layer_flag(layer + path, kLowerLinkFlag) ? std::optional(path) : std::nullopt;
+  }
+  std::string link = parent + "/" + name.substr(kWhiteoutPrefix.size());
+  struct stat later_entry {};
+  if (::lstat((layer + link).c_str(), &later_entry) == 0) return std::nullopt;
+  return link;
+}
 
 FileMeta directory_meta(const std::string& path) {
   struct stat st {};
@@ -43,7 +68,10 @@ std::string declaring_directory(const std::vector<std::string>& layers, std::siz
     const auto resolved = resolve_path(path, links_in(AT_FDCWD, layer));
     struct stat st {};
     if (!resolved) break;
-    if (::lstat((layer + *resolved).c_str(), &st) != 0 && errno == ENOENT) continue;
+    if (::lstat((layer + *resolved).c_str(), &st) != 0 && errno == ENOENT) {
+      const auto [parent, name] = split_path(*resolved);
+      if (!has_whiteout_marker(layer + parent, name)) continue;
+    }
     if (!S_ISDIR(st.st_mode)) break;
     path = *resolved;
     found = layer + path;
@@ -123,6 +151,40 @@ std::vector<std::string> distinct_layers(const std::vector<std::string>& layers)
   return out;
 }
 
+std::string whiteout_marker(std::string_view name) {
+  return std::string(kWhiteoutPrefix).append(name);
+}
+
+std::string flag_marker(std::string_view flag) { return whiteout_marker(whiteout_marker(flag)); }
+
+bool is_marker(std::string_view name, const struct stat& st) {
+  return S_ISREG(st.st_mode) && name.starts_with(kWhiteoutPrefix);
+}
+
+bool has_marker_files(const std::vector<std::string>& layers) {
+  return std::ranges::any_of(layers, [](const std::string& layer) {
+    return is_regular_file(layer + "/" + flag_marker(kMarkersFlag));
+  });
+}
+
+std::vector<sys::TreeEntry> with_marker_files(sys::TreeEntry entry, LayerPart part) {
+  const auto marker = [&](const std::string& directory, const std::string& name) {
+    return sys::TreeEntry{directory + "/" + name, S_IFREG | 0600, entry.uid, entry.gid};
+  };
+  const auto [parent, name] = split_path(entry.path);
+  if (S_ISCHR(entry.mode) && entry.device == 0) return {marker(parent, whiteout_marker(name))};
+  if (name == flag_marker(kMarkersFlag)) return {};  // the root has brought it
+  if (!S_ISDIR(entry.mode)) return {std::move(entry)};
+  std::vector<sys::TreeEntry> out = {entry};
+  if (part == LayerPart::root) out.push_back(marker(entry.path, flag_marker(kMarkersFlag)));
+  for (const auto flag : {kOpaqueFlag, kImplicitFlag, kLowerLinkFlag, kLostOwnersFlag}) {
+    std::size_t removed = 0;
+    for (std::string prefix : kOverlayPrefixes) removed += out[0].xattrs.erase(prefix.append(flag));
+    if (removed != 0) out.push_back(marker(entry.path, flag_marker(flag)));
+  }
+  return out;
+}
+
 bool set_layer_flag(int fd, std::string_view flag) {
   const auto set = [&](std::string prefix) {
     return ::fsetxattr(fd, prefix.append(flag).c_str(), "y", 1, 0) == 0;
@@ -133,9 +195,11 @@ bool set_layer_flag(int fd, std::string_view flag) {
 void clear_layer_flag(int directory, std::string_view flag) {
   for (std::string prefix : kOverlayPrefixes)
     ::fremovexattr(directory, prefix.append(flag).c_str());
+  ::unlinkat(directory, flag_marker(flag).c_str(), 0);
 }
 
 bool has_layer_flag(const std::string& directory, std::string_view flag) {
+  if (is_regular_file(directory + "/" + flag_marker(flag))) return true;
   return std::ranges::any_of(kOverlayPrefixes, [&](std::string prefix) {
     char value = 0;
     return ::lgetxattr(directory.c_str(), prefix.append(flag).c_str(), &value, 1) == 1 &&
@@ -157,13 +221,16 @@ MergedEntry MergedEntry::child(const std::string& name) const {
     const std::string source = *parent + "/" + name;
     struct stat st {};
     if (::lstat(source.c_str(), &st) != 0) {
-      if (errno == ENOENT) continue;
+      if (errno == ENOENT && !has_whiteout_marker(*parent, name)) continue;
       break;
     }
-    if (is_whiteout(st) || (out.type == S_IFDIR && !S_ISDIR(st.st_mode))) break;
+    if (is_whiteout(st) || is_marker(name, st) || (out.type == S_IFDIR && !S_ISDIR(st.st_mode)))
+      break;
     out.type = st.st_mode & S_IFMT;
     out.sources.push_back(source);
-    if (out.type != S_IFDIR || has_layer_flag(source, kOpaqueFlag)) break;
+    if (out.type != S_IFDIR || has_layer_flag(source, kOpaqueFlag) ||
+        has_whiteout_marker(*parent, name))
+      break;
   }
   std::ranges::reverse(out.sources);
   return out;
@@ -205,11 +272,12 @@ Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::s
   if (!has_layer_flag(layer, kLowerLinkFlag)) return links;
   Budget bytes(kMaxListBytes);
   sys::for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
-    if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return true;
+    const std::optional<std::string> link = lower_link_at(layer, path, st);
+    if (!link) return true;
     if (!bytes.spend(sizeof(LinkList::value_type) + path.size() +
                      static_cast<std::size_t>(st.st_size)))
       return false;
-    std::string& target = links.emplace_back(path.substr(1), "").second;
+    std::string& target = links.emplace_back(link->substr(1), "").second;
     sys::real_system().read_file((layer + path).c_str(), target, PATH_MAX);
     return true;
   });

@@ -29,7 +29,22 @@ inline constexpr std::string_view kImplicitFlag = "skiff-implicit";
 inline constexpr std::string_view kLowerLinkFlag = "skiff-link";
 // On a layer's root: some files belong to the user who unpacked them instead of their owners.
 inline constexpr std::string_view kLostOwnersFlag = "skiff-lost-owners";
-bool set_layer_flag(int fd, std::string_view flag);  // sets errno on failure
+// On a layer's root: the layer has marker files, so overlayfs cannot use it.
+inline constexpr std::string_view kMarkersFlag = "skiff-markers";
+
+// Where the file system refuses those attributes or whiteouts, a layer has marker files instead:
+//   .wh.NAME       hides NAME in the lower layers. With content, it is a hard link to that path.
+//   .wh..wh.FLAG   is a flag of its directory.
+// No regular file of an image has this prefix, since it marks a whiteout in the tar too.
+inline constexpr std::string_view kWhiteoutPrefix = ".wh.";
+std::string whiteout_marker(std::string_view name);
+std::string flag_marker(std::string_view flag);
+bool is_marker(std::string_view name, const struct stat& st);
+bool has_marker_files(const std::vector<std::string>& layers);
+
+// Sets the attribute; see Extractor for the marker file. Sets errno on failure.
+bool set_layer_flag(int fd, std::string_view flag);
+// These two know both forms.
 void clear_layer_flag(int directory, std::string_view flag);
 bool has_layer_flag(const std::string& directory, std::string_view flag);
 bool is_overlay_attribute(std::string_view name);

@@ -46,10 +46,10 @@ sys::SeccompProfile unpack_profile() {
       "read write pwrite64 openat close fstat newfstatat getdents64 readlinkat mkdirat symlinkat "
       "linkat unlinkat fchownat fchmod fchmodat utimensat ftruncate fsetxattr fremovexattr brk "
       "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group fchown "
-      "sync_file_range "
+      "sync_file_range fstatfs sysinfo "
       // Their equivalents on 32-bit ARM.
       "statx utimensat_time64 ftruncate64 futex_time64 geteuid32 clock_gettime64 fchown32 "
-      "arm_sync_file_range",
+      "arm_sync_file_range fstatfs64",
       " "));
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
   // For the runtime. UBSan writes to a pipe to find out whether memory is readable.
@@ -137,8 +137,7 @@ Result<UnpackedLayer> parse_report(std::string_view report, int status) {
 
 int unpack_main(int argc, char** argv) {
   UnpackLimits limits;
-  std::uint64_t* const numbers[] = {&limits.layer_bytes, &limits.layer_entries, &limits.ratio,
-                                    &limits.path_bytes};
+  std::uint64_t* const numbers[] = {&limits.layer_bytes, &limits.path_bytes};
   bool valid = argc == 2 + std::ssize(numbers);
   for (int i = 2; valid && i < argc; ++i) {
     *numbers[i - 2] = parse_integer<std::uint64_t>(argv[i]).value_or(0);
@@ -170,7 +169,7 @@ Result<UnpackedLayer> unpack_layer_confined(const ByteSource& source, const std:
   if (::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
   UniqueFd output(ends[0]), child_output(ends[1]);
   std::vector<std::string> argv = {"skiff", "unpack-layer", jail};
-  for (const auto n : {limits.layer_bytes, limits.layer_entries, limits.ratio, limits.path_bytes}) {
+  for (const auto n : {limits.layer_bytes, limits.path_bytes}) {
     argv.push_back(fmt::to_string(n));
   }
   // Not /dev/null, whose owner and mode the child could change.

@@ -25,7 +25,7 @@ namespace skiff::runtime::shim {
 namespace {
 
 // From <sys/mount.h>, which clashes with <linux/mount.h>.
-constexpr unsigned long ms_rdonly = 1;
+constexpr unsigned long ms_rdonly = 1, ms_remount = 32, ms_bind = 4096;
 constexpr int mnt_detach = 2;
 constexpr int max_links = 40;
 
@@ -189,6 +189,9 @@ int StepRunner::root_directory(const char* path) {
   if (tree < 0) return tree;
   int r = system_.move_mount(tree, "", AT_FDCWD, path, MOVE_MOUNT_F_EMPTY_PATH);
   system_.close(tree);
+  // Like an overlay, the copy does not inherit noexec, nosuid and nodev from the data directory.
+  // A user namespace cannot lift them.
+  if (r >= 0) system_.mount(nullptr, path, nullptr, ms_remount | ms_bind, nullptr);
   return r;
 }
 

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
+#include <zstd.h>
 
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>
@@ -14,8 +15,10 @@
 #include "image/digest.hpp"
 #include "image/disk.hpp"
 #include "image/extract.hpp"
+#include "image/layer_checksums.hpp"
 #include "image/layer_stack.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/node/runtime/layers.hpp"
 #include "support/source_path.hpp"
 
 namespace layer_test {
@@ -95,14 +98,16 @@ TEST_CASE("untrusted paths") {
                         {"./a//b/", "a/b"},
                         {"/etc/passwd", "etc/passwd"},
                         {"a/../b", "b"},
+                        {"../a", "a"},
+                        {"a/../../b", "b"},
+                        {"..", ""},
                         {"", ""},
                         {"./", ""},
                         {"/", ""}}) {
     CAPTURE(c.path);
     CHECK(*clean_path(c.path) == c.clean);
   }
-  for (const auto& bad : {std::string("../a"), std::string("a/../../b"), std::string(".."),
-                          std::string("a\0b", 3), std::string(5000, 'a'), std::string(300, 'x')}) {
+  for (const auto& bad : {std::string("a\0b", 3), std::string(5000, 'a'), std::string(300, 'x')}) {
     CAPTURE(bad);
     CHECK(clean_path(bad).error().code == Code::invalid);
   }
@@ -144,7 +149,7 @@ TEST_CASE("archive entries cannot escape the layer") {
     bool refused;
   };
   const std::vector<Case> cases{
-      {"climbing", {{"../evil", 'f', "x"}}, true},
+      {"climbing", {{"../../../../../.." + out + "/evil", 'f', "x"}}, false},
       {"absolute link as parent", {{"d", 'l', out}, {"d/evil", 'f', "x"}}, false},
       {"relative link as parent",
        {{"d", 'l', "../../../../../.." + out}, {"d/evil", 'f', "x"}},
@@ -153,7 +158,6 @@ TEST_CASE("archive entries cannot escape the layer") {
        {{"d", 'l', out}, {"d", 'd', ""}, {"d/evil", 'f', "x"}},
        false},
       {"file over a link", {{"evil", 'l', out + "/evil"}, {"evil", 'f', "x"}}, false},
-      {"hard link outside", {{"twin", 'h', "../../../../../../etc/passwd"}}, true},
       {"hard link through a link", {{"d", 'l', "/etc"}, {"twin", 'h', "d/passwd"}}, true},
       {"whiteout climbing", {{".wh...", 'f', ""}}, true},
       {"root is a file", {{"/", 'f', "x"}}, false},
@@ -195,6 +199,40 @@ TEST_CASE("whiteouts take overlayfs's form") {
   CHECK_FALSE(fs::exists(to.path / "d/.wh..wh.plnk"));
 }
 
+TEST_CASE("a layer keeps its meaning and its checksums with marker files") {
+  if (::geteuid() != 0) SKIP("needs root: trusted xattrs");
+  const Scratch lower, native, marked;
+  REQUIRE(unpack(tar_of({{"l/a/gone"}, {"l/a/kept"}, {"l/b/old"}, {"l/c/old"}}), lower.path)
+              .has_value());
+  REQUIRE(unpack(tar_of({{"l/a/.wh.gone"}, {"l/b/.wh..wh..opq"}, {"l/.wh.c"}, {"l/c/new"}}),
+                 native.path)
+              .has_value());
+  auto writer = sys::TreeWriter::open(marked.path);
+  const auto convert = [&](const sys::TreeEntry& entry, int) -> Result<void> {
+    const auto part = entry.path == "l" ? LayerPart::root : LayerPart::content;
+    for (const auto& one : with_marker_files(entry, part))
+      SKIFF_CHECK(writer->add(one, [](int) { return Result<void>(); }));
+    return {};
+  };
+  REQUIRE(sys::walk_tree(
+              native.path, [](const auto&) { return sys::Transfer::copy; }, convert)
+              .has_value());
+  REQUIRE(writer->finish().has_value());
+  const std::string layer = marked.path / "l";
+  CHECK(has_marker_files({layer}));
+  MergedView view({lower.path / "l", layer});
+  for (const char* path : {"/a/kept", "/c/new"}) CHECK(view.entry(path).type == S_IFREG);
+  for (const char* path : {"/a/gone", "/a/.wh.gone", "/b/old", "/c/old"})
+    CHECK(view.entry(path).type == 0);
+  const std::string sums = layer_checksums(native.path / "l", LayerCheck::content).encode();
+  CHECK(layer_checksums(layer, LayerCheck::content).encode() == sums);
+  for (const char* lost : {"/a/.wh.gone", "/b/.wh..wh.opaque", "/.wh..wh.skiff-markers"}) {
+    fs::rename(layer + lost, marked.path / "lost");
+    CHECK(layer_checksums(layer, LayerCheck::content).encode() != sums);
+    fs::rename(marked.path / "lost", layer + lost);
+  }
+}
+
 TEST_CASE("later archive entries replace earlier ones") {
   const Scratch to;
   const auto layer = unpack(tar_of({{"x", 'd', "", 0755},
@@ -210,25 +248,37 @@ TEST_CASE("later archive entries replace earlier ones") {
   CHECK((lstat_of(to.path / "z").st_mode & 07777) == 0750);
 }
 
-TEST_CASE("layer size limits") {
+TEST_CASE("a hard link above the root leads to a file of the image") {
+  const Scratch lower, upper;
+  REQUIRE(unpack(tar_of({{"../etc/passwd", 'f', "own"}}), lower.path).has_value());
+  REQUIRE(unpack(tar_of({{"twin", 'h', "../../../../../../etc/passwd"}}), upper.path).has_value());
+  CHECK(*lower_links({lower.path}, upper.path) == LinkList{{"twin", lower.path / "etc/passwd"}});
+}
+
+TEST_CASE("a layer that exceeds the disk is not called corrupt") {
   const std::string big(3'000'000, 'a');
-  struct Case {
-    const char* what;
-    std::string bytes;
-    UnpackLimits limits;
-  };
-  UnpackLimits small, few;
+  UnpackLimits small;
   small.layer_bytes = 1'000'000;
-  few.layer_entries = 2;
-  for (const auto& c : {
-           Case{"bytes", tar_of({{"a", 'f', big}}), small},
-           Case{"packed bytes", tar_of({{"a", 'f', big}}, true), small},
-           Case{"entries", tar_of({{"a"}, {"b"}, {"c"}}), few},
-       }) {
-    CAPTURE(c.what);
+  for (const auto& bytes :
+       {tar_of({{"a", 'f', big}}), tar_of({{"a", 'f', big}}, true), tar_of({{"a"}}) + big}) {
     const Scratch to;
-    CHECK(unpack(c.bytes, to.path, c.limits).error().code == Code::too_large);
+    CHECK(unpack(bytes, to.path, small).error().reason == ErrorReason::from_errno(ENOSPC));
   }
+}
+
+TEST_CASE("zstd layers may have large windows, and skippable frames") {
+  const std::string tar = tar_of({{"a", 'f', std::string(1'000'000, 'a')}});
+  std::string frame(tar.size(), '\0');
+  frame.resize(ZSTD_compress(frame.data(), frame.size(), tar.data(), tar.size(), 1));
+  // A frame with a window of 256 MiB, and one raw block of one byte.
+  const std::string wide("\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00\x00", 10);
+  const std::string skippable("\x5a\x2a\x4d\x18\x01\x00\x00\x00?", 9);
+  const Scratch to;
+  const auto layer = unpack(skippable + frame + wide + skippable, to.path);
+  REQUIRE(layer.has_value());
+  CHECK(layer->diff_id == sha256_hex(tar + '\0'));
+  for (const auto& damaged : {frame.substr(0, frame.size() - 1), frame + "trailing"})
+    CHECK(unpack(damaged, Scratch().path).error().code == Code::invalid);
 }
 
 TEST_CASE("the list of inherited directories is bounded") {
