@@ -59,7 +59,7 @@ export async function monitorConnection(): Promise<never> {
 }
 
 // Resolves when `start` calls back or `abort` fires. `start` returns its cleanup.
-function until(start: (done: () => void) => () => void, abort?: AbortSignal): Promise<void> {
+export function until(start: (done: () => void) => () => void, abort?: AbortSignal): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   if (abort?.aborted) resolve();
   const done = () => resolve();

@@ -135,7 +135,8 @@ export class ContainerLog {
   // Many lines can have one time, so the tail begins at a time and not at a count. Later requests can then continue it both ways.
   private async findTail({ restartCount, state }: ContainerStatus): Promise<void> {
     const { source, run, stopped } = this.options;
-    const [first, tail] = await Promise.all([firstTime(source, run, stopped), firstTime(source, run, stopped, TAIL)]);
+    const first = await firstTime(source, run, stopped);
+    const tail = first && (await firstTime(source, run, stopped, TAIL));
     this.openRun = restartCount;
     this.cursor = new Cursor(tail || first || micros((state?.running ?? state?.terminated)?.startedAt));
     if (first < tail) this.unreadBefore.value = tail;
@@ -148,10 +149,10 @@ export class ContainerLog {
     if (run === "previous") return this.take(pieces).then(() => this.finishLine());
     if (!(await this.takeCurrent(pieces))) await this.finishPreviousRun();
     const { restartCount, state, lastState } = container;
-    if (state?.waiting) return this.noteExit(restartCount, lastState?.terminated);
+    if (state?.waiting) return this.noteExit(restartCount, lastState?.terminated, container);
     if (restartCount > this.openRun) this.openRunEnd ??= this.notedUntil;
-    this.noteExit(restartCount - 1, lastState?.terminated);
-    this.noteExit(restartCount, state?.terminated);
+    this.noteExit(restartCount - 1, lastState?.terminated, container);
+    this.noteExit(restartCount, state?.terminated, container);
   }
 
   // Returns when the stream has ended and another attempt is due.
@@ -242,13 +243,16 @@ export class ContainerLog {
     return found;
   }
 
-  private noteExit(run: number, exit: Termination | undefined): void {
+  private noteExit(run: number, exit: Termination | undefined, { restartCount }: ContainerStatus): void {
     if (!exit || run < this.openRun) return;
     const { store, source } = this.options;
-    if (this.openRunEnd === undefined) this.finishLine();
-    this.notedUntil = this.openRunEnd ?? this.cursor.time;
-    if (run > this.openRun) store.note(source, this.notedUntil, `may have more lines here, from ${countOf(run - this.openRun, "run")} that the node no longer has`);
-    if (run > this.openRun && this.container.peek()?.restartCount === run) this.notedUntil = this.cursor.time;
+    if (run > this.openRun) {
+      const text = `may have more lines here, from ${countOf(run - this.openRun, "run")} that the node no longer has`;
+      store.note(source, Math.max(this.openRunEnd ?? this.notedUntil, micros(exit.startedAt)), text);
+    }
+    const isLatest = this.openRunEnd === undefined || (run > this.openRun && run === restartCount);
+    if (isLatest) this.finishLine();
+    this.notedUntil = isLatest ? this.cursor.time : this.openRunEnd!;
     store.note(source, Math.max(this.notedUntil, micros(exit.finishedAt)), describeExit(exit));
     this.openRun = run + 1;
     this.openRunEnd = undefined;

@@ -8,16 +8,21 @@ export interface Lines {
 
 export const START = 0;
 
-let lastSecond = { text: "-", micros: 0 };
+const TIME = /(\S{19})\.\d{9}(\S+) /y;
+const SECOND_LENGTH = 19;
+let lastSecond = { text: "", micros: 0 };
 
-// The time at the start of a line, such as 2026-11-23T18:15:48.123456789Z. NaN if there is none.
-export function timeOf(line: string): number {
-  if (!line.startsWith(lastSecond.text)) {
-    const found = /^(\S{19})\.\d{9}(\S+) /.exec(line);
+// The time with which the line at `start` begins, such as 2026-11-23T18:15:48.123456789Z. NaN if there is none.
+export function timeOf(text: string, start = 0): number {
+  if (!lastSecond.text || text.slice(start, start + SECOND_LENGTH) !== lastSecond.text) {
+    TIME.lastIndex = start;
+    const found = TIME.exec(text);
     if (!found) return NaN;
     lastSecond = { text: found[1]!, micros: Date.parse(found[1]! + found[2]!) * 1000 };
   }
-  return lastSecond.micros + Number(line.slice(20, 26));
+  let micros = 0;
+  for (let digit = 1; digit <= 6; digit++) micros = 10 * micros + text.charCodeAt(start + SECOND_LENGTH + digit) - 48;
+  return lastSecond.micros + micros;
 }
 
 export function formatTime(micros: number): string {
@@ -30,24 +35,24 @@ export class LineParser {
   private time = START;
 
   feed(piece: string): Lines {
-    const texts = piece.split("\n");
-    texts[0] = this.rest + texts[0];
-    this.rest = texts.pop()!;
-    return this.parse(texts);
+    const end = piece.lastIndexOf("\n") + 1;
+    const whole = end ? this.rest + piece.slice(0, end) : "";
+    this.rest = end ? piece.slice(end) : this.rest + piece;
+    return this.parse(whole);
   }
 
   // The last line, if it has no newline so far.
   unfinished(): Lines {
-    return this.parse(this.rest.includes(" ") ? [this.rest] : []);
+    return this.parse(this.rest.includes(" ") ? this.rest + "\n" : "");
   }
 
-  private parse(raw: string[]): Lines {
+  private parse(text: string): Lines {
     const lines: Lines = { times: [], texts: [] };
-    for (const line of raw) {
-      const time = timeOf(line);
+    for (let start = 0, end; (end = text.indexOf("\n", start)) >= 0; start = end + 1) {
+      const time = timeOf(text, start);
       if (time > this.time) this.time = time;
       lines.times.push(this.time);
-      lines.texts.push(Number.isNaN(time) ? line : line.slice(line.indexOf(" ") + 1));
+      lines.texts.push(text.slice(Number.isNaN(time) ? start : text.indexOf(" ", start + SECOND_LENGTH) + 1, end));
     }
     return lines;
   }

@@ -8,6 +8,8 @@ export type Pieces = AsyncGenerator<string, void>;
 
 // A response must begin with a whole line, but the parts of a long line have different times.
 const OVERLAP = 10_000; // microseconds
+const ANSWER_TIMEOUT = 10_000; // milliseconds
+const PIECE_BYTES = 32 << 10; // larger strings stay in memory until a full garbage collection
 
 export function logPath({ namespace, pod, container }: LogSource, parameters: Record<string, string>): string {
   return `/api/v1/namespaces/${namespace}/pods/${pod}/log?${new URLSearchParams({ container, ...parameters })}`;
@@ -17,20 +19,34 @@ function query(run: Run, since: number): Record<string, string> {
   return { timestamps: "true", previous: String(run === "previous"), ...(since !== START && { sinceTime: formatTime(since - OVERLAP) }) };
 }
 
+// Requests to a node that hangs would otherwise use up the browser's connections.
+async function answer(path: string, abort: AbortSignal): Promise<Response> {
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(new Error("the node is not responding")), ANSWER_TIMEOUT);
+  try {
+    return await request(path, { accept: "*/*", signal: AbortSignal.any([abort, late.signal]) });
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
 // The time of the first line, or of the first of the last `tail` lines. NaN if the log is empty.
 export async function firstTime(source: LogSource, run: Run, abort: AbortSignal, tail?: number): Promise<number> {
   const path = logPath(source, { ...query(run, START), limitBytes: "64", ...(tail && { tailLines: String(tail) }) });
-  return timeOf(await (await request(path, { accept: "*/*", signal: abort })).text());
+  return timeOf(await (await answer(path, abort)).text());
 }
 
 // What the log holds now. Throws if the response is cut off.
 export async function* readLog(source: LogSource, run: Run, since: number, abort: AbortSignal): Pieces {
-  const { body } = await request(logPath(source, query(run, since)), { accept: "*/*", signal: abort });
+  const { body } = await answer(logPath(source, query(run, since)), abort);
   if (!body) return;
   const reader = body.getReader();
   const decoder = new TextDecoder();
   try {
-    for (let part; !(part = await reader.read()).done; ) yield decoder.decode(part.value, { stream: true });
+    for (let part; !(part = await reader.read()).done; ) {
+      for (let at = 0; at < part.value.length; at += PIECE_BYTES) yield decoder.decode(part.value.subarray(at, at + PIECE_BYTES), { stream: true });
+      part.value.buffer.transfer(0); // frees it before the next garbage collection
+    }
   } finally {
     reader.cancel().catch(() => {});
   }

@@ -15,11 +15,12 @@ export interface LogRow {
   isNote: boolean; // written by the page, such as "exited with code 1"
 }
 
-// An object for each line would take more memory than its text. A row's ID is its block's index * BLOCK_LINES + its index there.
+// An object for each line would take more memory than its text, and strings would make the garbage-collected heap grow.
+// A row's ID is its block's index * BLOCK_LINES + its index there.
 interface Block {
   source: LogSource;
-  times: number[];
-  text: string; // the lines, joined by newlines
+  times: Float64Array;
+  text: Uint8Array; // the lines, joined by newlines
   isNote: boolean;
 }
 
@@ -27,7 +28,9 @@ const BLOCK_LINES = 512;
 export const MAX_LOG_BYTES = 256 << 20;
 
 const blockIndex = (id: number) => Math.floor(id / BLOCK_LINES);
-const bytesOf = (block: Block) => block.text.length + 16 * block.times.length + 128;
+const bytesOf = (block: Block) => block.text.length + 16 * block.times.length + 256;
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 export class LogStore {
   readonly blocks: (Block | null)[] = []; // null once dropped
@@ -42,13 +45,12 @@ export class LogStore {
 
   add(source: LogSource, lines: Lines): void {
     for (let start = 0; start < lines.times.length; start += BLOCK_LINES) {
-      const { times, texts } = sliceLines(lines, start, start + BLOCK_LINES);
-      this.push({ source, times, text: texts.join("\n"), isNote: false });
+      this.push(source, sliceLines(lines, start, start + BLOCK_LINES), false);
     }
   }
 
   note(source: LogSource, time: number, text: string): void {
-    this.push({ source, times: [time], text: text.replaceAll("\n", " "), isNote: true });
+    this.push(source, { times: [time], texts: [text.replaceAll("\n", " ")] }, true);
   }
 
   timeOf(id: number): number {
@@ -61,7 +63,7 @@ export class LogStore {
     return ids.map((id) => {
       const block = this.blocks[blockIndex(id)];
       if (!block) return undefined;
-      if (!textsOf.has(block)) textsOf.set(block, block.text.split("\n"));
+      if (!textsOf.has(block)) textsOf.set(block, decoder.decode(block.text).split("\n"));
       return { source: block.source, time: this.timeOf(id), text: textsOf.get(block)![id % BLOCK_LINES]!, isNote: block.isNote };
     });
   }
@@ -69,7 +71,7 @@ export class LogStore {
   // The rows as plain text, each with its time and source, and without notes.
   toFile(ids: number[]): Blob {
     const parts: Blob[] = [];
-    const batch = 16 * BLOCK_LINES;
+    const batch = 4 * BLOCK_LINES;
     let last = { time: -1, text: "" };
     const format = ({ source, time, text }: LogRow) => {
       if (time !== last.time) last = { time, text: formatTime(time) };
@@ -82,7 +84,8 @@ export class LogStore {
     return new Blob(parts, { type: "text/plain" });
   }
 
-  private push(block: Block): void {
+  private push(source: LogSource, { times, texts }: Lines, isNote: boolean): void {
+    const block = { source, times: new Float64Array(times), text: encoder.encode(texts.join("\n")), isNote };
     this.blocks.push(block);
     this.latest = Math.max(this.latest, block.times.at(-1)!);
     this.bytes += bytesOf(block);
@@ -121,20 +124,23 @@ export class LogSelection {
     const { store } = this;
     if (this.dropped !== store.droppedLines) Object.assign(this, { ids: [], lines: 0, scanned: 0, dropped: store.droppedLines });
     const added: number[] = [];
-    for (; this.scanned < store.blocks.length; this.scanned++) this.scan(this.scanned, added);
+    const indexes = Array.from({ length: store.blocks.length - this.scanned }, (_, i) => this.scanned + i).filter((i) => store.blocks[i]);
+    for (const index of indexes.sort((a, b) => store.blocks[a]!.times[0]! - store.blocks[b]!.times[0]!)) this.scan(index, added);
+    this.scanned = store.blocks.length;
     if (!added.length) return this;
-    // The sort is fast on sorted runs, and only rows after the earliest new one can move.
+    // Only rows after the earliest new one can move. A sort needs much memory, and one container's rows are in order already.
     const byTime = (a: number, b: number) => store.timeOf(a) - store.timeOf(b) || a - b;
-    added.sort(byTime);
-    const still = this.ids.findLastIndex((id) => byTime(id, added[0]!) < 0) + 1;
-    this.ids = this.ids.slice(0, still).concat(still < this.ids.length ? added.concat(this.ids.slice(still)).sort(byTime) : added);
+    const sorted = (ids: number[]) => (ids.every((id, i) => !i || byTime(ids[i - 1]!, id) < 0) ? ids : ids.sort(byTime));
+    const [earliest] = sorted(added);
+    const still = this.ids.findLastIndex((id) => byTime(id, earliest!) < 0) + 1;
+    this.ids = still === this.ids.length ? this.ids.concat(added) : this.ids.slice(0, still).concat(sorted(added.concat(this.ids.slice(still))));
     return this;
   }
 
   private scan(index: number, found: number[]): void {
     const block = this.store.blocks[index];
     if (!block || (block.isNote && this.words)) return;
-    const text = this.words && withoutAnsi(block.text).toLowerCase();
+    const text = this.words && withoutAnsi(decoder.decode(block.text)).toLowerCase();
     if (!text.includes(this.words)) return;
     const texts = this.words ? text.split("\n") : null;
     for (let line = 0; line < block.times.length; line++) {

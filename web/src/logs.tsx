@@ -12,7 +12,7 @@ import { logPath } from "./log-requests";
 import { LogSelection, type LogSource } from "./log-store";
 import { type PodChoice, PodLogs } from "./pod-logs";
 import { usePoll } from "./poll";
-import { linkToObject, route } from "./state";
+import { linkToObject, notify, route } from "./state";
 import { hasData } from "./status";
 import { StatusLine } from "./status-view";
 import { clock, countOf, tails } from "./text";
@@ -87,10 +87,14 @@ export function Logs(choice: PodChoice): JSX.Element {
   const { ids, lines } = useMemo(() => selection.update(), [selection, logs.revision.value]);
   const status = logs.status.value;
   const isWhole = logs.isWhole.value;
+  const isTail = logs.unreadBefore.value !== START && !logs.wantsAll.value;
   const pods = new Set(logs.sources.value.map((s) => `${s.namespace}/${s.pod}`)).size;
   const download = async () => {
     saving.value = true;
-    if (await logs.readAll()) save(logs.store.toFile(selection.update().ids), pods === 1 ? logs.sources.value[0]!.pod + ".log" : "pods.log");
+    if (await logs.readAll()) {
+      save(logs.store.toFile(selection.update().ids), pods === 1 ? logs.sources.value[0]!.pod + ".log" : "pods.log");
+      if (logs.status.value.reason) notify(`The file may be incomplete: ${logs.status.value.reason}`, true);
+    }
     saving.value = false;
   };
   return (
@@ -110,10 +114,10 @@ export function Logs(choice: PodChoice): JSX.Element {
         </button>
         {(hasData(status) || lines > 0) && (
           <span class="dim count">
-            {!isWhole && !search.value && "Last "}
+            {isTail && !search.value && "Last "}
             {countOf(lines, search.value ? "matching line" : "line")}
             {pods > 1 && ` from ${countOf(pods, "pod")}`}
-            {!isWhole && (logs.wantsAll.value ? "; reading earlier lines…" : "; scroll up for more")}
+            {!isWhole && (isTail ? "; scroll up for more" : "; reading more…")}
           </span>
         )}
         <span class="dim activity" role="status">

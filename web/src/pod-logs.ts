@@ -1,6 +1,6 @@
 // Watches a set of pods, and follows the log of every container that they have or get.
 import { computed, effect, signal } from "@preact/signals";
-import { withConnection } from "./connection";
+import { until, withConnection } from "./connection";
 import { ContainerLog } from "./container-log";
 import { type ContainerStatus, containerStatuses, whyNotRunning } from "./container-status";
 import { type Doc, follow, type Live, objects } from "./live";
@@ -29,6 +29,9 @@ interface PodWatch {
 }
 
 const REDRAW_DELAY = 50; // milliseconds
+const BULK_REDRAW_DELAY = 500; // while earlier lines are being read
+
+const isCurrent = ({ state }: Status) => state === "live" || state === "partial";
 
 function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
   const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, containers: containerStatuses(doc) });
@@ -44,13 +47,12 @@ function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
 
 export class PodLogs {
   readonly revision = signal(0); // of `store`
-  readonly store = new LogStore(() => (this.redraw ||= window.setTimeout(() => this.publish(), REDRAW_DELAY)));
+  readonly store = new LogStore(() => (this.redraw ||= window.setTimeout(() => this.publish(), this.wantsAll.peek() && this.unreadBefore.peek() !== START ? BULK_REDRAW_DELAY : REDRAW_DELAY)));
   readonly wantsAll = signal(false);
   private readonly logs = signal<ContainerLog[]>([]);
   private readonly byKey = new Map<string, ContainerLog>();
   private readonly watches: PodWatch[];
   private readonly stopped = new AbortController();
-  private readonly earlier = new Map<ContainerLog, Promise<void>>();
   private redraw = 0;
 
   readonly sources = computed(() => this.logs.value.map((log) => log.options.source));
@@ -72,7 +74,7 @@ export class PodLogs {
 
   // What is being followed, or why nothing is.
   readonly activity = computed(() => {
-    if (!["live", "partial"].includes(this.status.value.state)) return "";
+    if (!isCurrent(this.status.value)) return "";
     if (this.run === "previous") return this.logs.value.length ? "" : "No container has restarted.";
     const present = this.logs.value.flatMap((log) => log.container.value ?? []);
     const running = present.filter((c) => c.state?.running).length;
@@ -81,10 +83,12 @@ export class PodLogs {
     return first ? `Container ${first.name} ${whyNotRunning(first)}.` : "Waiting for pods";
   });
 
-  // Reads the earlier lines of all containers. Returns false if this was stopped first.
+  // Reads the earlier lines of all containers, and resolves once each has them or has failed. False if this was stopped first.
   async readAll(): Promise<boolean> {
+    if (!this.wantsAll.peek()) for (const log of this.logs.peek()) void log.readEarlier();
     this.wantsAll.value = true;
-    await Promise.all(this.logs.peek().map((log) => this.readEarlier(log)));
+    const isBusy = ({ status, unreadBefore }: ContainerLog) => status.value.state === "loading" || (unreadBefore.value !== START && isCurrent(status.value));
+    await until((done) => effect(() => void (this.logs.value.some(isBusy) || done())), this.stopped.signal);
     this.publish();
     return !this.stopped.signal.aborted;
   }
@@ -98,11 +102,6 @@ export class PodLogs {
     clearTimeout(this.redraw);
     this.redraw = 0;
     this.revision.value = this.revision.peek() + 1;
-  }
-
-  private readEarlier(log: ContainerLog): Promise<void> {
-    if (!this.earlier.has(log)) this.earlier.set(log, log.readEarlier());
-    return this.earlier.get(log)!;
   }
 
   // Returns a function that stops it.
@@ -121,7 +120,7 @@ export class PodLogs {
             const source = { namespace, pod: name, container: container.name };
             const log = new ContainerLog({ source, uid, run: this.run, isNew, store: this.store, stopped: this.stopped.signal }, container);
             this.byKey.set(`${uid}/${container.name}`, log);
-            if (this.wantsAll.peek()) void this.readEarlier(log);
+            if (this.wantsAll.peek()) void log.readEarlier();
           }
         }
       }

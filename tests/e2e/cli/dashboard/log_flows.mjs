@@ -149,6 +149,17 @@ export const flows = {
     assert.equal((await download(t)).length, 43);
   },
 
+  async "a log that cannot be read does not hold up the others"(t) {
+    for (const name of ["good", "bad"]) await startPod(t, name, "echo $HOSTNAME; sleep 1000");
+    await t.page.route("**/pods/bad/log?*", (route) => route.fulfill({ status: 500, body: "no route to the node" }));
+    await openPods(t, ["good", "bad"]);
+    await t.page.locator(".logs[data-state=partial]", { hasText: "bad/box: no route to the node" }).waitFor();
+    assert.deepEqual(textsOf(await download(t)), ["good"]);
+    await t.see("The file may be incomplete");
+    await t.page.unrouteAll();
+    await shows(t, "good", "bad");
+  },
+
   async "a log is polled if no stream can be opened"(t) {
     await t.page.routeWebSocket(/%2Flog%3F/, (socket) => socket.close());
     await t.page.reload();
