@@ -15,7 +15,6 @@
 #include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/diagnostics/health.hpp"
-#include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/history/changed_fields.hpp"
 #include "skiff/features/history/undo.hpp"
@@ -28,6 +27,7 @@
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/standard_input.hpp"
 #include "skiff/program/server/options.hpp"
+#include "traffic_call.hpp"
 
 namespace skiff::dashboard {
 namespace {
@@ -96,7 +96,8 @@ class DashboardBackend {
   Task<Result<Value>> handle_call(std::string name, CallArguments request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
-    if (name == "traffic") co_return co_await traffic(request.ns);
+    if (name == "traffic")
+      co_return co_await check_traffic_view(env_, client_, request.ns, request.revision);
     if (name == "history") co_return co_await changes(request.query);
     if (name == "manifests") co_return split_manifests(request.text);
     if (name == "undo") co_return co_await undo(std::move(request));
@@ -178,21 +179,6 @@ class DashboardBackend {
     }
     co_return Value::object({{"problems", std::move(problems)},
                              {"unreadable", api::encode_record(workloads.unreadable)}});
-  }
-
-  Task<Result<Value>> traffic(std::string ns) {
-    SKIFF_CO_TRY(const auto workloads, co_await diagnostics::read_workloads(env_, client_, ns, 0));
-    const Result<Value> listed = co_await cmdutil::get_json(client_, "/api/v1/nodes");
-    const Value nodes = listed ? *listed : Value();
-    diagnostics::TrafficReport report = co_await diagnostics::check_traffic(
-        env_, client_, ns, &workloads, &nodes, diagnostics::ConnectTo::proxy_backends);
-    std::ranges::move(diagnostics::diagnose(workloads, nodes), std::back_inserter(report.problems));
-    Value problems = Value::object();
-    for (const diagnostics::WorkloadProblem& p : report.problems) {
-      problems.set(fmt::format("{}/{}/{}", p.resource, p.ns, p.name), p.what);
-    }
-    co_return Value::object(
-        {{"problems", std::move(problems)}, {"untested", api::encode_record(report.untested)}});
   }
 
   Task<Result<Value>> changes(std::string query) {

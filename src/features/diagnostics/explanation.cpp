@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "ingress_backends.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -299,6 +300,7 @@ std::vector<Health::Warning> explain_health(const Subject& subject, const Worklo
   }
   const FailedJobPods job_pods = is_namespace ? FailedJobPods::skip : FailedJobPods::report;
   for (WorkloadProblem& problem : diagnose(related, nodes, job_pods)) {
+    if (problem.reason == kNotServed && !is_namespace) continue;  // StatusCheck has said it
     out.push_back(
         {std::move(problem.what), std::move(problem.advice), "", std::move(problem.crash)});
   }

@@ -178,7 +178,8 @@ std::string with_cluster_flags(std::string advice, const std::string& flags) {
 }
 
 Health cluster_health(const cmdutil::ClusterStatus& server, const Value& nodes,
-                      const Workloads& workloads, const std::vector<Measurement>& measurements) {
+                      const Workloads& workloads, const std::vector<Measurement>& measurements,
+                      const std::vector<WorkloadProblem>& traffic) {
   const auto pods = api::corev1::PodList(workloads.pods).items();
   Health out;
   out.warnings = machine_warnings(server, nodes);
@@ -203,6 +204,8 @@ Health cluster_health(const cmdutil::ClusterStatus& server, const Value& nodes,
   for (WorkloadProblem& problem : diagnose(workloads, nodes)) {
     out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
   }
+  for (const WorkloadProblem& problem : traffic)
+    out.warnings.push_back({problem.what, problem.advice});
   for (const std::string& message : workloads.unreadable) {
     out.warnings.push_back({cmdutil::one_line(message), "use credentials that can list them"});
   }

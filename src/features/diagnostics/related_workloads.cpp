@@ -96,11 +96,13 @@ Workloads related_workloads(const Subject& subject, const Workloads& all,
   out.pulls = all.pulls;
   out.ingresses = related.keep(all.ingresses);
   auto called = webhook_services(*subject.resource, subject.object);
-  if (subject.resource->group == "gateway.networking.k8s.io") out.route = subject.object;
-  for (const ServiceBackend& backend : route_backends(out.route)) called.insert(backend.service);
-  for (const auto ingress : api::networkingv1::IngressList(out.ingresses).items()) {
-    for (const ServiceBackend& backend : service_backends(ingress)) called.insert(backend.service);
+  if (subject.resource->group == kGatewayGroup &&
+      subject.object["kind"].as_string().ends_with("Route"))
+    out.routes.member("items").push_back(subject.object);
+  for (const EntryPoint& entry : entry_points(out)) {
+    for (const ServiceBackend& backend : entry.backends) called.insert(backend.service);
   }
+  out.endpoint_slices = all.endpoint_slices;
   out.services = related.keep<corev1::Service>(
       all.services, [&](corev1::Service service) { return called.contains(service.key()); });
   related.keep(deployments);

@@ -353,6 +353,37 @@ std::optional<WorkloadProblem> single_user_hint(const std::vector<WorkloadProble
   return {};
 }
 
+std::string unknown_state(const char* resource, const Error& error) {
+  return fmt::format("the state of {} is unknown: {}", resource, error.message);
+}
+
+// Adds the Gateway API's objects, if it is installed, and the EndpointSlices.
+Task<void> read_routing(client::HttpClient* client, std::string scope, std::string query,
+                        Workloads* out) {
+  const auto note_failure = [out](const char* resource, const Error& error) {
+    if (error.code == Code::forbidden) {
+      out->forbidden.emplace_back(resource);
+    } else if (error.code != Code::not_found) {
+      out->unreadable.push_back(unknown_state(resource, error));
+    }
+  };
+  for (const char* resource : {"gateways", "httproutes", "grpcroutes", "tlsroutes"}) {
+    const std::string url = fmt::format("/apis/{}/v1{}{}{}", kGatewayGroup, scope, resource, query);
+    const Result<Value> list = co_await cmdutil::get_json(client, url);
+    if (!list) {
+      note_failure(resource, list.error());
+      continue;
+    }
+    Value& into = std::string_view(resource) == "gateways" ? out->gateways : out->routes;
+    for (const Value& item : (*list)["items"].items()) into.member("items").push_back(item);
+  }
+  if (entry_points(*out).empty()) co_return;
+  Result<Value> slices = co_await cmdutil::get_json(
+      client, fmt::format("/apis/discovery.k8s.io/v1{}endpointslices{}", scope, query));
+  if (slices) out->endpoint_slices = std::move(*slices);
+  if (!slices) note_failure("endpointslices", slices.error());
+}
+
 }  // namespace
 
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
@@ -376,14 +407,15 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
   // An earlier revision has no Events, and no time from which ages could be computed.
   if (revision == 0) out.now = env.clock->wall();
   const std::string scope = ns.empty() ? "/" : "/namespaces/" + http::percent_encode(ns) + "/";
+  const std::string at_revision =
+      revision == 0 ? "" : fmt::format("?resourceVersion={}&resourceVersionMatch=Exact", revision);
   for (const Source& source : kSources) {
     const bool events = source.list == &Workloads::events;
     if (events && revision != 0) continue;
     std::string url = source.prefix + scope + source.resource;
     if (events) url += "?fieldSelector=type%3DWarning";
     const bool jobs = source.list == &Workloads::jobs;
-    if (revision != 0 && !jobs)
-      url += fmt::format("?resourceVersion={}&resourceVersionMatch=Exact", revision);
+    if (!jobs) url += at_revision;
     Task<Result<Value>> request = jobs ? read_relevant_jobs(client, url, revision, &out.pods)
                                        : cmdutil::get_json(client, url);
     Result<Value> list = co_await std::move(request);
@@ -393,10 +425,10 @@ Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std:
       if (source.list == &Workloads::pods && revision == 0)
         out.pulls = co_await read_pull_progress(env, client, &out.pods);
     } else {
-      out.unreadable.push_back(
-          fmt::format("the state of {} is unknown: {}", source.resource, list.error().message));
+      out.unreadable.push_back(unknown_state(source.resource, list.error()));
     }
   }
+  co_await read_routing(client, scope, at_revision, &out);
   co_return out;
 }
 
@@ -405,7 +437,7 @@ std::vector<WorkloadProblem> diagnose(const Workloads& workloads, const Value& n
   std::vector<WorkloadProblem> problems = Diagnosis(workloads).run(job_pods);
   if (auto hint = single_user_hint(problems, workloads, nodes))
     problems.push_back(std::move(*hint));
-  std::ranges::move(broken_ingress_backends(workloads), std::back_inserter(problems));
+  std::ranges::move(broken_entry_points(workloads), std::back_inserter(problems));
   return problems;
 }
 

@@ -25,6 +25,7 @@ CAUSES = {
     "mutatingwebhookconfiguration/absent": "calls the Service default/absent, which does not exist",
     "ingress/tls": "names the TLS Secret absent, which does not exist",
     "ingress/nowhere": "the Service absent, which does not exist",
+    "ingress/typo": "the Service typo, which has no ready endpoints",
     "ingress/class": "no controller serves its class absent",
     "ingress/port": "has no port 81",
     "ingress/local": "accepts no connections: connection refused",
@@ -109,6 +110,7 @@ def objects(server):
         ingress("crash", "crash"),
         ingress("nowhere", "absent"),
         ingress("port", "good", 81),
+        ingress("typo", "typo"),
         ingress("class", "good", ingressClassName="absent"),
     )
     server.api.wait_rollout("deployment", "good")
@@ -144,6 +146,8 @@ def test_status_names_only_broken_ingresses(server):
     explained(server, "ingress/good", "shows no problem")
     status = server.skiff("status").stdout
     assert "ingress default/nowhere leads to" in status and "ingress default/good" not in status
+    assert "ingress default/local leads to the Service local, which leads to port 81 of pod" in status
+    assert "httproute default/local is not served" in status
 
 
 def test_a_crashing_pod_gets_its_log_and_no_scores(server):

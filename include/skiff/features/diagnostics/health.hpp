@@ -47,9 +47,9 @@ std::vector<Health::Warning> machine_warnings(const cmdutil::ClusterStatus& serv
 std::string with_cluster_flags(std::string advice, const std::string& flags);
 
 // Computes the health from the server's status (/skiff/v1/status), the object lists and the
-// result of measure_nodes(). Pure.
+// results of measure_nodes() and check_entry_points(). Pure.
 Health cluster_health(const cmdutil::ClusterStatus& server, const api::Value& nodes,
-                      const Workloads& workloads,
-                      const std::vector<Measurement>& measurements = {});
+                      const Workloads& workloads, const std::vector<Measurement>& measurements = {},
+                      const std::vector<WorkloadProblem>& traffic = {});
 
 }  // namespace skiff::diagnostics

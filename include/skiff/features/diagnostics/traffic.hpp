@@ -1,6 +1,6 @@
-// Whether Ingresses, routes and Services lead to pods that accept their traffic, for `skiff why`
-// and the dashboard. It applies the rules of the Ingress proxy and of NetworkPolicies, and has each
-// pod's node connect to it, as the proxy does. No data is sent.
+// Whether Ingresses, routes and Services lead to pods that accept their traffic, for `skiff why`,
+// `skiff status` and the dashboard. It applies the rules of the Ingress proxy and of
+// NetworkPolicies, and has each pod's node connect to it, as the proxy does. No data is sent.
 #pragma once
 
 #include <set>
@@ -11,6 +11,8 @@ namespace skiff::diagnostics {
 
 struct TrafficReport {
   std::vector<WorkloadProblem> problems;
+  // The Ingresses and routes that lead to a port that has one of those problems.
+  std::vector<WorkloadProblem> affected;
   std::set<std::string> untested;  // each completes "Not tested: "
 };
 
@@ -23,5 +25,19 @@ enum class ConnectTo : std::uint8_t { proxy_backends, all_services };
 Task<TrafficReport> check_traffic(Env env, client::HttpClient* client, std::string ns,
                                   const Workloads* workloads, const api::Value* nodes,
                                   ConnectTo connect_to);
+
+// The same check of only what is behind Ingresses and routes, in all namespaces. All its problems
+// are theirs, and diagnose() has none of them.
+Task<TrafficReport> check_entry_points(Env env, client::HttpClient* client,
+                                       const Workloads* workloads, const api::Value* nodes,
+                                       std::chrono::milliseconds probe_timeout);
+
+// Pods that a NetworkPolicy protects, and those of their namespace that one of its rules admits.
+struct PolicyLink {
+  std::vector<std::string> from, to;  // UIDs
+};
+
+// `policies` and `pods` are lists. Pure.
+std::vector<PolicyLink> policy_links(const api::Value& policies, const api::Value& pods);
 
 }  // namespace skiff::diagnostics

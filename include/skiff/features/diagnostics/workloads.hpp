@@ -35,8 +35,12 @@ struct Workloads {
   api::Value ingresses;
   WallTime now{};
   std::vector<std::string> unreadable;            // one message for each list that is null
-  api::Value route;                               // one object of the Gateway API, or null
   std::map<std::string, std::string> pulls = {};  // the progress of long ones, by pod UID
+  api::Value endpoint_slices = {};                // read only if there are Ingresses or routes
+  api::Value gateways = {};
+  api::Value routes = {};  // of the Gateway API, of all kinds
+  // Those of these last resources that the user may not list. The role "view" lacks most of them.
+  std::vector<std::string> forbidden = {};
 };
 
 // Lists the workloads of namespace `ns` ("" for all) at `revision` (0 for the latest). Fails only
