@@ -1,4 +1,4 @@
-"""The dashboard's logs and terminal, while the cluster changes behind them. The flows are in dashboard/log_flows.mjs."""
+"""The dashboard's logs and terminal, while the cluster changes. The flows are in dashboard/log_flows.mjs."""
 import pytest
 
 from browser import each_flow

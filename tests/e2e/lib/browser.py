@@ -1,5 +1,10 @@
-"""Runs the dashboard's flows, which are in tests/e2e/cli/dashboard, in Chromium. A flow is a function of a `flows` object
-in a JavaScript module. It gets the steps of harness.mjs, and calls `api`, `cluster` and `test` here through runner.mjs."""
+"""Runs the dashboard's flows, which are in tests/e2e/cli/dashboard, in Chromium.
+
+A flow is a function of a `flows` object in a JavaScript module. It gets the steps of harness.mjs, and calls `api`,
+`cluster` and `test` here through runner.mjs. A flow that fails leaves a screenshot in build/screenshots.
+
+SKIFF_FLOW_SECONDS is the timeout of a step. SKIFF_WEB_DIST names the output of `vite build`, to test it in place of the
+page in the binary."""
 import inspect
 import json
 import os
