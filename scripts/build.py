@@ -1,6 +1,7 @@
 """build.py [--on-host] [PRESET [TARGET...]]: builds a preset, in a container if the host lacks the packages."""
 from __future__ import annotations
 
+import functools
 import os
 import pathlib
 import shutil
@@ -13,6 +14,8 @@ from commands import Failure, call, locked, main, output, run, say
 
 BYTES_PER_JOB = 1_800_000 * 1024
 INSTRUMENTED = "asan", "tsan", "fuzz", "coverage"
+PROGRESS = "[%p, step %f of %t, %e s] "
+CPU_MINUTES = 15  # of a first build
 SYSROOTS = {"arm64": "arm64", "armv7": "armhf"}  # Debian's name for each preset that is cross-compiled
 
 
@@ -82,9 +85,10 @@ def on_host(preset: str = "release", *targets: str) -> None:
         configure(preset)
         clean_after_library_updates(preset)
         parallel = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(jobs())
-        run("cmake", "--build", folder, "-j", parallel, "--", *targets)
+        run("cmake", "--build", folder, "-j", parallel, "--", *targets, env={"NINJA_STATUS": PROGRESS} | os.environ)
 
 
+@functools.cache
 def host_can_build() -> bool:
     """Whether the host's apt has all that a build needs, and the user has chosen no container engine."""
     if os.environ.get("SKIFF_CONTAINER_ENGINE") or not packages.has_apt():
@@ -97,6 +101,20 @@ def host_can_build() -> bool:
     if lacking := packages.unavailable("build"):
         say(f"building in a Debian container, because apt lacks {' '.join(lacking)}")
     return not lacking
+
+
+def plan() -> list[str]:
+    """Describes what anywhere("release") would install, and how long a first build takes."""
+    if host_can_build():
+        steps, folder = packages.plan("build") + toolchain.plan(), folder_of("release")
+    else:
+        steps, folder = containers.plan(), containers.STATE / "build"
+    if not (folder / "skiff").exists():
+        minutes = -(-CPU_MINUTES // jobs())
+        steps.append(
+            f"compile skiff, in {minutes} to {2 * minutes} minutes; later builds compile only what has changed"
+        )
+    return steps
 
 
 def anywhere(*arguments: str) -> None:

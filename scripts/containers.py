@@ -1,6 +1,7 @@
 """containers.py COMMAND...: runs ./dev COMMAND in the Dockerfile's image. Without a command, rebuilds that image."""
 from __future__ import annotations
 
+import functools
 import hashlib
 import os
 import pathlib
@@ -10,11 +11,12 @@ import subprocess
 import sys
 
 import packages
-from commands import ROOT, Failure, call, main, output, run, succeeds
+from commands import ROOT, Failure, call, main, output, run, say, succeeds
 
 # The folders that a build writes are below this one, so that files of the host's tools and of the image's never mix.
 STATE = ROOT / "build/container"
 OUTPUTS = "build", "build-arm64", "build-armv7", "web/node_modules"
+SECONDS_TO_ANSWER = 30
 # The command runs as root, to install packages. Its files then get the owner of the folder `build`, which is the caller
 # with any mapping of user IDs. The shell is process 1, so it has to stop the other processes on a signal.
 SCRIPT = f"""trap 'chown -hR --reference=build {" ".join(OUTPUTS)}' EXIT
@@ -26,18 +28,36 @@ def installed_engines() -> list[str]:
     return [name for name in ("podman", "docker") if shutil.which(name)]
 
 
+@functools.cache
+def answers(engine: str) -> bool:
+    try:
+        quiet = subprocess.DEVNULL
+        if subprocess.run([engine, "info"], stdout=quiet, stderr=quiet, timeout=SECONDS_TO_ANSWER).returncode == 0:
+            return True
+        say(f"{engine} is not running, or not for this user; see: {engine} info")
+    except subprocess.TimeoutExpired:
+        say(f"{engine} did not answer in {SECONDS_TO_ANSWER} seconds; see: {engine} info")
+    return False
+
+
+def working_engine() -> str | None:
+    """Returns the engine that the user has chosen, or Podman or else Docker, whichever works."""
+    return os.environ.get("SKIFF_CONTAINER_ENGINE") or next(filter(answers, installed_engines()), None)
+
+
+def will_install_podman() -> bool:
+    return not shutil.which("podman") and packages.has_apt() and working_engine() in (None, "podman")
+
+
 def find_engine() -> str:
-    """Returns Podman or else Docker, whichever works. If the host has neither, installs Podman with apt."""
-    if chosen := os.environ.get("SKIFF_CONTAINER_ENGINE"):
-        return chosen
-    if not installed_engines() and packages.has_apt():
+    """Installs Podman with apt if no engine works for this user."""
+    if will_install_podman():
         packages.install("engine", "run")
-    names = installed_engines()
-    for name in names:
-        if succeeds(name, "info"):
-            return name
-    if names:
-        raise Failure(f"failed to use {names[-1]}: it is not running, or not for this user; see: {names[-1]} info")
+        return "podman"
+    if engine := working_engine():
+        return engine
+    if names := installed_engines():
+        raise Failure(f"failed to build in a Debian container: {' and '.join(names)} cannot be used")
     raise Failure("failed to build in a Debian container: install Podman or Docker, or use CMake (CONTRIBUTING.md)")
 
 
@@ -46,7 +66,21 @@ def image_name() -> str:
     return f"localhost/skiff-build:{digest.hexdigest()[:12]}"
 
 
+def has_image(engine: str) -> bool:
+    return succeeds(engine, "image", "inspect", image_name())
+
+
+def plan() -> list[str]:
+    """Describes what run_dev() would install. Fails if there will be no engine."""
+    image = "build an image of Debian 13 with the compilers and libraries (about 2 GB), with {}"
+    if will_install_podman():
+        return [*packages.plan("engine", "run"), image.format("podman")]
+    engine = find_engine()
+    return [] if has_image(engine) else [image.format(engine)]
+
+
 def build_image(engine: str, *flags: str) -> None:
+    say(f"building the image {image_name()} with {engine}")
     run(engine, "build", "--network", "host", "--tag", image_name(), *flags, ".")
 
 
@@ -85,7 +119,7 @@ def run_options(command: str) -> list[str]:
 def run_dev(command: str, *arguments: str) -> None:
     """The checkout is read-only in the container."""
     engine = find_engine()
-    if not succeeds(engine, "image", "inspect", image_name()):
+    if not has_image(engine):
         build_image(engine)
     for path in OUTPUTS:
         (ROOT / path).mkdir(parents=True, exist_ok=True)

@@ -74,18 +74,33 @@ def update_lists() -> None:
     as_root(*APT, "update", "-qq")
 
 
-def add_suite(name: str, mirror_suffix: str = "") -> None:
-    """Adds bookworm-NAME from the mirror that the host already uses, if that mirror has it."""
-    suite = f"bookworm-{name}"
-    main_list, folder = pathlib.Path("/etc/apt/sources.list"), pathlib.Path("/etc/apt/sources.list.d")
-    sources = {path: path.read_text() for path in [main_list, *folder.glob("*")] if os.access(path, os.R_OK)}
-    if any(suite in text for text in sources.values()):
-        return
-    text = "\n".join(sources.get(path, "") for path in (folder / "debian.sources", main_list))
-    mirrors = [uri for uri in re.findall(r"^(?:URIs: *|deb +(?:\[.*?\] +)?)(\S+)", text, re.M) if "security" not in uri]
+def sources() -> list[tuple[str, str]]:
+    """Returns the address and the suite of each source of binary packages, as apt reads its configuration."""
+    query = "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI) $(RELEASE) $(SOURCESENTRY)"
+    entries = [line.split(" ", 2) for line in output(*query, "Created-By: Packages").splitlines()]
+    # Other vendors' repositories have suites named bookworm too, so the system's own files come first.
+    entries.sort(key=lambda entry: not re.search(r"/(debian\.sources|sources\.list):", entry[2]))
+    return [(uri.rstrip("/"), suite) for uri, suite, _ in entries]
+
+
+def missing_suites(wanted: list[Package]) -> list[str]:
+    """Returns the suites of Debian 12 that these packages need, and that the apt sources lack."""
+    needed = ["bookworm-backports"] if any(package.from_backports for package in wanted) else []
+    if is_bookworm() and any(LLVM_PACKAGE.search(package.name) for package in wanted):
+        needed.append("bookworm-security")
+    return [suite for suite in needed if suite not in {name for _, name in sources()}]
+
+
+def add_suite(suite: str) -> None:
+    """Adds the suite from the mirror that the host already uses, if that mirror has it."""
+    name = suite.removeprefix("bookworm-")
+    mirrors = [uri for uri, each in sources() if each in ("bookworm", "oldstable")]
     if not mirrors:
         raise Failure(f"failed to add {suite}: no Debian mirror in the apt sources; add it manually")
-    uri, added = mirrors[0].rstrip("/") + mirror_suffix, folder / f"skiff-{name}.sources"
+    uri = mirrors[0] + ("-security" if name == "security" else "")
+    added = pathlib.Path(f"/etc/apt/sources.list.d/skiff-{name}.sources")
+    if added.exists():
+        raise Failure(f"failed to add {suite}: it is disabled in {added}; enable it, or delete that file")
     say(f"adding {suite} to the apt sources")
     with tempfile.NamedTemporaryFile("w") as file:
         file.write(f"Types: deb\nURIs: {uri}\nSuites: {suite}\nComponents: main\n")
@@ -137,6 +152,15 @@ def unpack(packages: list[Package]) -> None:
             (UNPACKED / "unpacked" / name).touch()
 
 
+def plan(*kinds: str) -> list[str]:
+    """Describes what install() would change."""
+    wanted = missing(listed(*kinds)) if has_apt() else []
+    changes = [f"add {suite} to the apt sources" for suite in missing_suites(wanted)]
+    if wanted:
+        changes.append(f"install with apt, as root: {' '.join(package.name for package in wanted)}")
+    return changes
+
+
 def install(*kinds: str) -> None:
     if not has_apt():
         say("apt is not available; install the equivalents of the packages in third_party/packages.txt yourself")
@@ -149,10 +173,8 @@ def install(*kinds: str) -> None:
         say(f"installing {' '.join(package.name for package in wanted)}")
         plain = [package.name for package in wanted if not package.from_backports]
         backports = [package.name for package in wanted if package.from_backports]
-        if backports:
-            add_suite("backports")
-        if is_bookworm() and any(LLVM_PACKAGE.search(name) for name in plain):
-            add_suite("security", "-security")
+        for suite in missing_suites(wanted):
+            add_suite(suite)
         update_lists()
         if plain:
             apt_install(*plain)

@@ -3,6 +3,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -92,3 +93,54 @@ def test_the_demo_deletes_its_cluster_after_a_signal(checkout, number):
         assert "http://127.0.0.1:1." in dev.stdout.read()
     assert dev.returncode == 128 + number
     assert text_of(checkout / "calls").endswith("skiff open dev-run\nskiff down dev-run --yes\n")
+
+
+def in_scripts(checkout, script, **env):
+    env |= {"PATH": f"{checkout}/bin"}
+    return run(sys.executable, "-Bc", script, cwd=checkout / "scripts", env=env, ok=False)
+
+
+def test_a_disabled_source_is_missing(checkout):
+    (checkout / "parts").mkdir()
+    (checkout / "sources.list").write_text(
+        "deb http://mirror.invalid/debian bookworm main\n# deb http://mirror.invalid/debian bookworm-backports main\n"
+        "deb-src http://mirror.invalid/debian bookworm-backports main\n"
+    )
+    security = "Types: deb\nURIs: http://mirror.invalid/security\nSuites: bookworm-security\nComponents: main\n"
+    settings = {"Etc::SourceList": "sources.list", "Etc::SourceParts": "parts", "Cache": ""}
+    (checkout / "apt.conf").write_text("".join(f'Dir::{key} "{checkout}/{path}";\n' for key, path in settings.items()))
+    (checkout / "bin/apt-get").symlink_to(shutil.which("apt-get"))
+    script = """import packages as p; p.is_bookworm = lambda: True
+print(*p.missing_suites([p.Package("clang-22", False), p.Package("catch2", True)]))"""
+    for name, text, missing in (
+        ("a.sources", security + "Enabled: no\n", "bookworm-backports bookworm-security"),
+        ("a.sources.save", security, "bookworm-backports bookworm-security"),
+        ("a.sources", security, "bookworm-backports"),
+    ):
+        (checkout / "parts" / name).write_text(text)
+        assert in_scripts(checkout, script, APT_CONFIG=checkout / "apt.conf").stdout == missing + "\n"
+
+
+@pytest.mark.parametrize(
+    "docker, engine", [("exit 0", "docker"), ("exit 1", "podman"), ("exec /bin/sleep 99", "podman")]
+)
+def test_podman_is_installed_unless_docker_works(checkout, docker, engine):
+    (checkout / "third_party/packages.txt").write_text("engine podman\n")
+    (checkout / "bin/env").symlink_to(shutil.which("env"))
+    for name, script in ("docker", docker), ("apt-get", ""), ("dpkg-query", ""), ("sudo", 'exec "$@"'):
+        stand_in(checkout, name, script)
+    limit = "c.SECONDS_TO_ANSWER = 0.1" if "sleep" in docker else ""
+    assert in_scripts(checkout, f"import containers as c\n{limit}\nprint(c.find_engine())").stdout == engine + "\n"
+    assert ("--no-remove podman" in text_of(checkout / "calls")) == (engine == "podman")
+
+
+def test_dev_run_says_what_it_will_install_before_it_does(checkout):
+    (checkout / "third_party/packages.txt").write_text("build absent\n")
+    (checkout / "build").mkdir()
+    (checkout / "build/build.ninja").touch()
+    for name, script in ("unshare", ""), ("apt-get", "exit 1"), ("sudo", 'exec "$@"'), ("node", "echo v18.0.0"):
+        stand_in(checkout, name, script)
+    errors = run(checkout / "dev", "run", env={"PATH": f"{checkout}/bin:/usr/bin:/bin"}, ok=False).stderr
+    plan, _ = errors.split("./dev: installing absent")
+    assert plan.startswith("./dev: this command will\n  1. install with apt, as root: absent\n")
+    assert "install Node.js" in plan and "compile skiff, in " in plan
