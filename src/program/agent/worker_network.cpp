@@ -2,9 +2,11 @@
 #include <algorithm>
 
 #include "cri_network.hpp"
+#include "skiff/api/wellknown/kernel_limits.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
 #include "skiff/api/wellknown/reserved_ports.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/node/network/masquerading.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 #include "skiff/program/agent/worker.hpp"
@@ -62,7 +64,9 @@ Task<Result<void>> Worker::make_network() {
   o.cluster_cidr = node_.cluster.cluster_cidr;
   o.service_cidr = node_.cluster.service_cidr;
   o.node_addresses = addresses_.node_addresses;
-  o.nftables = nftables_;
+  // Policies do not follow this: the userspace proxy's connections come from the node, and pass.
+  const bool has_network_rules = nftables_ || (!kubelet_only() && network::can_masquerade());
+  o.nftables = has_network_rules;
   o.multicast = node_.disabled("network-policy");
   o.underlay = underlay_of(node_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
@@ -94,7 +98,7 @@ Task<Result<void>> Worker::make_network() {
   }
   const firewall::PodTraffic traffic{node_.cluster.cluster_cidr};
   firewall_ = std::make_unique<network::HostFirewall>(env_, informers_, node_.node_name, traffic,
-                                                      nftables_);
+                                                      has_network_rules);
   pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, node_.node_name, node_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
@@ -158,6 +162,10 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
 void Worker::add_network_annotations(kubelet::Options& kubelet) const {
   auto& annotations = kubelet.node_annotations;
   annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  annotations[wellknown::kKernelLimits] =
+      nftables_ || kubelet_only()
+          ? ""
+          : "the kernel lacks features of nftables: " + network::limits_without_service_rules();
   annotations[wellknown::kNetworkPolicyByPlugin] = leaves_policies_to_plugin(node_) ? "true" : "";
   const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
     annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";

@@ -5,6 +5,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/wellknown/component_labels.hpp"
 #include "skiff/lib/base/supervisor.hpp"
+#include "skiff/node/network/masquerading.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/agent/worker.hpp"
@@ -59,10 +60,10 @@ Result<void> Worker::detect_nftables() {
   if (options_.proxy_mode == ProxyMode::nftables) {
     return annotate(supported.error(), "--proxy-mode nftables");
   }
-  log::warn("agent",
-            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
-            "and pods selected by a NetworkPolicy cannot run on this node",
+  const std::string limits = network::limits_without_service_rules();
+  log::warn("agent", "nftables is unavailable or incomplete: " + limits,
             {{"error", supported.error()}});
+  problems_.add({limits, supported.error().message});
   return {};
 }
 

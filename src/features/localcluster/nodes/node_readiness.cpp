@@ -5,6 +5,8 @@
 #include <fstream>
 
 #include "skiff/api/views/core.hpp"
+#include "skiff/api/wellknown/kernel_limits.hpp"
+#include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/node_checks.hpp"
@@ -76,8 +78,13 @@ Task<Result<void>> NodeWaiter::check(std::string node, NodeStage stage) {
   if (!object) co_return annotate(object.error(), "failed to read its Node");
   connected_ = true;
   if (stage == NodeStage::registered) co_return Result<void>();
-  SKIFF_CO_CHECK(cmdutil::check_ready_condition(api::corev1::Node(object.value()->root())));
-  co_return co_await cmdutil::check_kubelet_answers(admin_.get(), node);
+  const api::corev1::Node view(object.value()->root());
+  SKIFF_CO_CHECK(cmdutil::check_ready_condition(view));
+  SKIFF_CO_CHECK(co_await cmdutil::check_kubelet_answers(admin_.get(), node));
+  // All nodes share the host's kernel.
+  const std::string_view limits = view.annotations()[wellknown::kKernelLimits];
+  if (!limits.empty() && !std::exchange(has_warned_, true)) print_err("warning: {}\n", limits);
+  co_return Result<void>();
 }
 
 Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeStage stage,

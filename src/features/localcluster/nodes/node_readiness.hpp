@@ -35,6 +35,7 @@ class NodeWaiter {
   std::int64_t log_offset_ = 0;
   std::shared_ptr<client::HttpClient> admin_;
   bool connected_ = false;  // admin_ has had an answer
+  bool has_warned_ = false;
 };
 
 }  // namespace skiff::localcluster
