@@ -264,7 +264,6 @@ def release_files(binary, symbols, architecture, linked):
         f"skiff-linux-{architecture}": binary,
         f"skiff-linux-{architecture}.debug.gz": compressed(symbols),
         "install.sh": (ROOT / "packaging" / "install.sh").read_bytes(),
-        "skiff.apparmor": (ROOT / "configs" / "apparmor" / "skiff").read_bytes(),
     }
 
 

@@ -5,7 +5,7 @@ import re
 import subprocess
 import sys
 
-COMMANDS = """up ls pause resume stop start down; save reset clone export; cache node connect;
+COMMANDS = """prepare; up ls pause resume stop start down; save reset clone export; cache node connect;
 completion; open; tour; server; server remove; agent; install uninstall; upgrade; migrate; status; check; check network;
 check security; why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo;
 version"""

@@ -15,6 +15,7 @@
 #include "skiff/lib/base/program.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/linux/check.hpp"
+#include "skiff/node/network/masquerading.hpp"
 #include "skiff/node/network/network.hpp"
 #include "skiff/node/proxy/proxy.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
@@ -135,10 +136,9 @@ std::vector<Requirement> check_requirements(const std::string& data_dir, const P
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
       finding("pod network", network::check(), "only pods with hostNetwork will run"));
-  findings.push_back(
-      finding("services", proxy::check(),
-              "the userspace proxy is used: client IPs are not preserved, pod egress is not "
-              "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
+  const Result<void> rules = proxy::check();
+  const std::string impact = rules ? "" : network::limits_without_service_rules();
+  findings.push_back(finding("services", rules, impact.c_str()));
   std::vector<Requirement> checks;
   for (const sys::Finding& f : findings) {
     Requirement one = describe_finding(f);
@@ -180,17 +180,19 @@ int check_for_local_clusters(const std::string& data_dir, const PodStorage& stor
       localcluster::find_delegated_scope();  // not possible inside the user namespace
   std::optional<Requirement> ids;            // nor is this
   if (id_mappings.rootless) ids = check_subordinate_ids(id_mappings);
-  const auto code =
-      localcluster::run_as_namespace_root(id_mappings, CLONE_NEWNS | CLONE_NEWNET, [&] {
-        auto checks =
-            check_requirements(data_dir, storage, id_mappings.rootless ? &scope : nullptr);
-        if (ids) checks.push_back(*ids);
-        return report_requirements(checks, document);
-      });
-  if (code) return *code;
-  const std::string reason = localcluster::userns_blocker();
-  const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
-                             "local clusters cannot start"};
+  std::string reason = localcluster::userns_blocker();
+  if (reason.empty()) {
+    const auto code =
+        localcluster::run_as_namespace_root(id_mappings, CLONE_NEWNS | CLONE_NEWNET, [&] {
+          auto checks =
+              check_requirements(data_dir, storage, id_mappings.rootless ? &scope : nullptr);
+          if (ids) checks.push_back(*ids);
+          return report_requirements(checks, document);
+        });
+    if (code) return *code;
+    reason = code.error().message;
+  }
+  const sys::Finding blocked{"namespaces", false, reason, "local clusters cannot start"};
   return report_requirements({describe_finding(blocked)}, document);
 }
 

@@ -7,6 +7,7 @@
 namespace skiff::install {
 
 Result<int> install_main(cmdutil::CommandLine& line);
+Result<int> prepare_main(cmdutil::CommandLine& line);
 Result<int> uninstall_main(cmdutil::CommandLine& line);
 
 // The files that `skiff install` has created. It is not in the data directory, which the

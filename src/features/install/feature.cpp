@@ -18,6 +18,8 @@ class InstallFeature final : public Feature {
 
   std::vector<Command> commands() const override {
     return {
+        {"prepare", prepare_main, Command::Section::local_clusters,
+         "prepare this host for local clusters without root; needs sudo"},
         {"install", install_main, Command::Section::nodes,
          "install or upgrade a server or agent as a system service"},
         {"uninstall", uninstall_main, Command::Section::nodes, "remove the service and its data"}};

@@ -24,17 +24,28 @@ def checkout(tmp_path):
     return tmp_path
 
 
-def test_dev_run_names_the_command_that_enables_user_namespaces_before_it_builds():
-    user = LocalUser(12360)
+def dev_run_with(user, sysctl, **env):
+    """A limit in a new user namespace makes the kernel refuse, and a file stands for the sysctl."""
     dev = user.copy(ROOT / "dev", "dev")
     shutil.copytree(ROOT / "scripts", user.home / "scripts")
-    # A limit in a new user namespace makes the kernel refuse, and a file stands for Ubuntu's sysctl.
-    script = """echo 1 >/proc/sys/user/max_user_namespaces && mount -t tmpfs tmpfs /proc/sys && mkdir /proc/sys/kernel &&
-        echo 1 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns && exec unshare --map-user=1 --map-group=1 "$@" """
-    done = user.run("unshare", "-Urm", "sh", "-c", script, "sh", dev, "run", ok=False)
+    script = f"""echo 1 >/proc/sys/user/max_user_namespaces && mount -t tmpfs tmpfs /proc/sys && mkdir /proc/sys/kernel &&
+        cd /proc/sys/kernel && echo {sysctl} && exec unshare --map-user=1 --map-group=1 "$@" """
+    done = user.run("unshare", "-Urm", "sh", "-c", script, "sh", dev, "run", env=user.env | env, ok=False)
     assert done.returncode == 1
-    assert done.stderr.endswith("run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0\n")
+    return done.stderr
+
+
+def test_dev_run_names_the_command_that_enables_user_namespaces_before_it_builds():
+    user = LocalUser(12360)
+    assert "sudo sysctl -w kernel.unprivileged_userns_clone=1" in dev_run_with(user, "0 >unprivileged_userns_clone")
     assert not (user.home / "build").exists()
+
+
+def test_dev_run_points_to_prepare_where_apparmor_restricts_skiff():
+    user = LocalUser(12360)
+    errors = dev_run_with(user, "1 >apparmor_restrict_unprivileged_userns", SKIFF=str(user.binary))
+    assert errors.startswith(f"./dev: this command will\n  1. ask you to run sudo {user.binary} prepare, because")
+    assert f"allow them for skiff with: sudo {user.binary} prepare, then" in errors
 
 
 def test_dev_builds_in_a_container_where_apt_lacks_the_packages(checkout):
@@ -61,7 +72,7 @@ def test_check_status_and_why_name_missing_subordinate_ids_until_the_remedy():
     override_file("/etc/passwd", text_of("/etc/passwd") + f"newcomer:x:12361:12361::{user.home}:/bin/sh\n")
     for path in "/etc/subuid", "/etc/subgid":
         override_file(path, "other:7000000:65536\n")
-    remedy = "sudo usermod --add-subuids 7065536-7131071 --add-subgids 7065536-7131071 newcomer"
+    remedy = f"sudo {user.binary} prepare"
     assert re.search(f"MISS +subordinate IDs: .*{remedy}\n", user.skiff("check", ok=False).stdout)
     assert remedy in user.skiff("up").stdout
     images.docker_archive(user.home / "busybox.tar", BUSYBOX, ["sh"])

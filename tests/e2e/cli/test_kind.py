@@ -175,7 +175,7 @@ def test_a_refusal_creates_nothing():
     with socket.create_server(("127.0.0.1", 8123)):
         for node, cause in (
             ("image: 'kindest/node:v1.25.0'", "kindest/node:v1.25.0"),
-            ("extraPortMappings: [{containerPort: 80, hostPort: 80}]", "ip_unprivileged_port_start=80"),
+            ("extraPortMappings: [{containerPort: 80, hostPort: 80}]", " prepare --ports"),
             ("extraPortMappings: [{containerPort: 80, hostPort: 8123}]", "in use"),
         ):
             config = f"{HEAD}nodes: [{{{node}, {mount}}}]"

@@ -26,6 +26,10 @@ std::vector<sys::FileSystemSupport> probe_file_systems(const LocalCluster& clust
 
 Result<void> require_usable_file_systems(const LocalCluster& cluster) {
   constexpr int kUnusable = 3;
+  // In a namespace without capabilities, the probe would blame the file system.
+  if (std::string blocker = userns_blocker(); !blocker.empty()) {
+    return Error{Code::forbidden, std::move(blocker)};
+  }
   const Result<int> code = run_as_namespace_root(find_id_mappings(), CLONE_NEWNS, [&] {
     for (const sys::FileSystemSupport& found : probe_file_systems(cluster)) {
       if (found.unusable) {

@@ -9,6 +9,7 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/prepare_command.hpp"
 
 namespace skiff::localcluster {
 
@@ -60,8 +61,12 @@ Result<void> check_port_mappings(const LocalClusterSettings& settings) {
       }
       Error error = annotate(sockets.error(), "port mapping of " + settings.name_of_node(n));
       if (error.code == Code::forbidden && mapping.host < IPPORT_RESERVED) {
-        error.message += fmt::format(
-            "; allow it with: sudo sysctl net.ipv4.ip_unprivileged_port_start={}", mapping.host);
+        constexpr int kFirstPreparedPort = 80;
+        error.message += "; allow it with: ";
+        error.message +=
+            mapping.host >= kFirstPreparedPort
+                ? cmdutil::prepare_command() + " --ports"
+                : fmt::format("sudo sysctl net.ipv4.ip_unprivileged_port_start={}", mapping.host);
       }
       return error;
     }

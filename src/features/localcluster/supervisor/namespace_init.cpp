@@ -36,7 +36,7 @@
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/cmdutil/prepare_command.hpp"
 #include "supervisor/supervisor.hpp"
 
 namespace skiff::localcluster {
@@ -389,26 +389,11 @@ IdMappings find_id_mappings() {
 }
 
 std::string subordinate_ids_remedy() {
-  if (!have_id_mappers())
-    return "newuidmap is missing; install the package uidmap (shadow-utils on Fedora)";
-  const std::optional<cmdutil::LocalUser> user = cmdutil::user_by_id(::geteuid());
-  if (!user) return fmt::format("newuidmap needs an account for the user ID {}", ::geteuid());
-  // The defaults of useradd, above all ranges of other users.
-  constexpr std::int64_t kCount = 65536;
-  std::int64_t first = 100000;
-  for (const char* path : {"/etc/subuid", "/etc/subgid"}) {
-    const std::string text = files::read_or_empty(path);
-    for (const std::string_view line : split(text, '\n')) {
-      const auto fields = split(line, ':');
-      if (fields.size() != 3) continue;
-      const std::int64_t start = parse_integer<std::uint32_t>(fields[1]).value_or(0);
-      first = std::max(first, start + parse_integer<std::uint32_t>(fields[2]).value_or(0));
-    }
-  }
-  return fmt::format(
-      "this user has no range in /etc/subuid or /etc/subgid; run: sudo usermod --add-subuids "
-      "{0}-{1} --add-subgids {0}-{1} {2}",
-      first, first + kCount - 1, cmdutil::shell_word(user->name));
+  const std::string remedy = "; run: " + cmdutil::prepare_command();
+  if (!have_id_mappers()) return "newuidmap, of the package uidmap, is missing" + remedy;
+  if (!cmdutil::user_by_id(::geteuid()))
+    return fmt::format("newuidmap needs an account for the user ID {}", ::geteuid());
+  return "this user has no range in /etc/subuid or /etc/subgid" + remedy;
 }
 
 Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
@@ -453,8 +438,6 @@ std::string userns_blocker() {
     const char* enabled_value;
   };
   constexpr Sysctl kSysctls[] = {
-      {"kernel.apparmor_restrict_unprivileged_userns",
-       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
       {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
       {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
   };
@@ -466,7 +449,14 @@ std::string userns_blocker() {
         "sudo sysctl -w {}={}",
         s.name, s.enabled_value);
   }
-  return "";
+  if (trim(files::read_or_empty("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")) != "1")
+    return "";
+  // AppArmor may allow the namespace and then deny all capabilities in it.
+  const pid_t pid = ::fork();
+  if (pid == 0) ::_exit(::unshare(CLONE_NEWUSER) == 0 && ::unshare(CLONE_NEWNS) == 0 ? 0 : 1);
+  if (pid < 0 || sys::wait_for_child(pid) == 0) return "";
+  return "AppArmor restricts user namespaces; to allow them for skiff, run: " +
+         cmdutil::prepare_command();
 }
 
 }  // namespace skiff::localcluster
