@@ -1,43 +1,37 @@
 #!/usr/bin/env python3
-"""./dev newcomer [COMMIT]: a new user of a minimal Debian follows the README, and runs images that switch users.
+"""./dev newcomer [--unstable] [COMMIT]: a new user of a minimal Debian follows the README, and runs images that switch users.
 
-The system has this machine's release and kernel, and at first only sudo, git and CA certificates. It runs in a sandbox, where
+The system has this machine's kernel and by default its release, and at first only sudo, git and CA certificates. It runs in a sandbox, where
 apt, pip and npm reach the network through a proxy. The user builds COMMIT (default: HEAD) with a copy of the caller's ccache."""
+import argparse
 import base64
-import contextlib
 import json
 import os
 import pathlib
 import platform
 import re
-import select
 import shutil
 import signal
-import socket
-import socketserver
-import ssl
 import subprocess
 import sys
 import tempfile
-import threading
 
 import images
 import postgres_image
+import releases
 import sandbox
-import tools
-from api import Api
 from common import ROOT, run, text_of, wait_for
 from local_clusters import fetch, request
 from manifests import busybox_pod
 from pods import start_pods
+from systems import APT_INSTALL, DOCKER_PACKAGES, System, bootstrap, start_proxy, tree
 
-PROXY = "127.0.0.1", 3128
 BUILD_SECONDS = 3 * 3600
-# The kernel gives no user namespace to a process under chroot.
-BOOT = """cd "$0"; mount --bind . .; cd "$0"
-for place in dev proc sys; do mount --rbind /$place $place; done
-mount -t tmpfs -o mode=755 tmpfs run
-pivot_root . mnt; umount -l /mnt; echo; exec sleep infinity"""
+PODMAN_MIRROR = """[[registry]]
+prefix = "docker.io"
+location = "localhost:5000"
+insecure = true
+"""
 NGINX_CONF = b"""user nginx; daemon off; pid /tmp/pid; error_log stderr; events {}
 http { access_log off; server { root /www; } }"""
 ACCOUNTS = {"nginx": 101, "postgres": 999, "app": 1000}
@@ -50,87 +44,39 @@ SCRIPTS = {
 }
 
 
-class Relay(socketserver.StreamRequestHandler):
-    """An HTTP proxy from the sandbox to the host's network."""
+class Newcomer(System):
+    """The user has a clone of this repository in ~/skiff, and the package managers reach the network."""
 
-    rbufsize = 0
-    connecting = threading.Lock()  # sandbox.online() changes a file
-
-    def handle(self):
-        head = b"".join(iter(lambda: self.rfile.readline() or b"\r\n", b"\r\n")) + b"\r\n"
-        method, host, port = re.match(r"(\w+) (?:http://)?([^:/ ]+):?(\d*)", head.decode()).groups()
-        with self.connecting, sandbox.online():
-            outside = socket.create_connection((host, int(port or 80)))
-        with outside, contextlib.suppress(ConnectionError):
-            if method == "CONNECT":
-                self.request.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
-            else:
-                outside.sendall(head)
-            peers = {outside: self.request, self.request: outside}
-            while data := (source := select.select(peers, [], [])[0][0]).recv(1 << 16):
-                peers[source].sendall(data)
-
-
-def minimal_system(release):
-    """Returns its directory, which is created once."""
-    path = tools.tools_dir("newcomer") / release
-    with tools.lock("newcomer"), sandbox.online():
-        if not path.exists():
-            new = path.with_suffix(".new")
-            shutil.rmtree(new, ignore_errors=True)
-            run("debootstrap", "--variant=minbase", "--include=sudo,git,ca-certificates", release, new, timeout=None)
-            new.rename(path)
-    return path
-
-
-class System:
-    """A copy of the minimal system, whose user "you" may use sudo, and has a clone of this repository in ~/skiff."""
-
-    def __init__(self, release, commit):
-        self.root = sandbox.directory() / "root"
-        self.home = self.root / "home/you"
-        run("cp", "-a", minimal_system(release), self.root, timeout=None)
-        boot = "unshare", "--mount", "sh", "-ec", BOOT, self.root
-        self.init = subprocess.Popen(boot, stdout=subprocess.PIPE)
-        assert self.init.stdout.readline()
-        self.enter = ["nsenter", "--mount", f"--target={self.init.pid}"]
-        run(*self.enter, "useradd", "--create-home", "--shell=/bin/bash", "you")
-        proxy = "http://{}:{}".format(*PROXY)
-        for path, text in {
-            "etc/resolv.conf": "",
-            "etc/hosts": f"127.0.0.1 localhost {socket.gethostname()}\n",
-            "etc/sudoers.d/you": "you ALL=NOPASSWD: ALL\n",
-            "etc/apt/apt.conf.d/proxy": f'Acquire::http::Proxy "{proxy}";\n',
-            "home/you/ca.pem": text_of(ssl.get_default_verify_paths().cafile),
-            "etc/pip.conf": f"[global]\nproxy = {proxy}\ncert = /home/you/ca.pem\n",
-            "home/you/.npmrc": f"https-proxy={proxy}\ncafile=/home/you/ca.pem\n",
-        }.items():
-            (self.root / path).write_text(text)
-        run("git", "clone", "--quiet", "--no-local", "--no-checkout", "--depth=1", ROOT, self.home / "skiff")
+    def __init__(self, source, commit, **options):
+        super().__init__(source, **options)
+        self.write(start_proxy())
+        clone = self.home / "skiff"
+        run("git", "clone", "--quiet", "--no-local", "--no-checkout", "--depth=1", ROOT, clone)
         commit = run("git", "-C", ROOT, "rev-parse", commit).stdout.strip()
-        run("git", "-C", self.home / "skiff", "fetch", "--quiet", "--depth=1", "origin", commit)
-        run("git", "-C", self.home / "skiff", "checkout", "--quiet", commit)
+        run("git", "-C", clone, "fetch", "--quiet", "--depth=1", "origin", commit)
+        run("git", "-C", clone, "checkout", "--quiet", commit)
+        self.as_root("cp /etc/npmrc ~you/.npmrc; chown -R you: ~you")
+
+    def copy_compiler_cache(self):
         if shutil.which("ccache") and os.path.isdir(cache := run("ccache", "-k", "cache_dir").stdout.strip()):
             (self.home / ".cache").mkdir()
             run("cp", "-a", cache, self.home / ".cache/ccache", ok=False, timeout=None)  # a build may be changing it
-        run(*self.enter, "chown", "-R", "you:", "/home/you")
-        sandbox.logs.append(lambda: "".join(map(text_of, self.home.glob(".local/share/skiff/clusters/*/log"))))
+            self.as_root("chown -R you: ~you/.cache")
 
-    def command(self, script):
-        user = "setpriv", "--reuid=you", "--regid=you", "--init-groups", "--reset-env"
-        # ccache's keys include the locale.
-        variables = "PATH=/usr/local/bin:/usr/bin:/bin", f"LANG={os.environ.get('LANG', 'C')}"
-        return [*self.enter, *user, "env", "--default-signal=INT", *variables, "bash", "-ec", f"cd ~/skiff; {script}"]
-
-    def sh(self, script, **options):
-        """Runs a script as the user, and returns what it writes to both streams."""
-        return run(*self.command(f"exec 2>&1; {script}"), **options).stdout
-
-    def has(self, program):
-        return (self.root / "usr/bin" / program).exists()
-
-    def api(self, context):
-        return Api.from_kubeconfig(self.home / ".kube/config", context)
+    def dev_run(self, variables=""):
+        """Checks what ./dev run serves, ends it as Ctrl-C does, and returns its output."""
+        sandbox.logs.append(log := sandbox.directory() / "dev-run.log")
+        with open(log, "w") as output:
+            command = self.command(f"cd skiff; {variables} exec ./dev run")
+            dev = subprocess.Popen(command, stdout=output, stderr=output, process_group=0)
+        wait_for("the dashboard", lambda: dev.poll() is not None or "#key=" in text_of(log), BUILD_SECONDS, 1)
+        assert dev.poll() is None and "The demo page is at http://127.0.0.1:30080." in text_of(log)
+        wait_for("the demo page", lambda: str(fetch(30080)).startswith("web-"))
+        assert request(int(re.search(r":(\d+)/#key=", text_of(log))[1])).status == 200
+        check_ordinary_pods(self.api("skiff-dev-run"), "")
+        os.killpg(dev.pid, signal.SIGINT)
+        dev.wait(300)
+        return text_of(log)
 
 
 def push_images(registry):
@@ -172,40 +118,29 @@ def check_ordinary_pods(api, suffix):
 
 class FirstHour:
     def __init__(self, commit):
-        self.system = System(platform.freedesktop_os_release()["VERSION_CODENAME"], commit)
-        self.proxy = socketserver.ThreadingTCPServer(PROXY, Relay)
-        self.proxy.daemon_threads = True
-        threading.Thread(target=self.proxy.serve_forever, daemon=True).start()
+        self.system = Newcomer(tree(platform.freedesktop_os_release()["VERSION_CODENAME"]), commit)
+        self.system.copy_compiler_cache()
         push_images(images.Registry(sandbox.directory()))
 
     def dev_run_serves_the_page_until_ctrl_c(self):
-        system, log = self.system, sandbox.directory() / "dev-run.log"
+        system = self.system
         assert not any(map(system.has, ("cc", "cmake", "python3", "newuidmap")))
-        sandbox.logs.append(log)
-        with open(log, "w") as output:
-            dev = subprocess.Popen(system.command("./dev run"), stdout=output, stderr=output, start_new_session=True)
-        wait_for("the dashboard", lambda: dev.poll() is not None or "#key=" in text_of(log), BUILD_SECONDS, 1)
-        assert dev.poll() is None and "The demo page is at http://127.0.0.1:30080." in text_of(log)
-        wait_for("the demo page", lambda: str(fetch(30080)).startswith("web-"))
-        assert request(int(re.search(r":(\d+)/#key=", text_of(log))[1])).status == 200
-        check_ordinary_pods(system.api("skiff-dev-run"), "")
-        os.killpg(dev.pid, signal.SIGINT)
-        dev.wait(300)
-        system.sh("sudo install build/skiff /usr/local/bin")
+        system.dev_run()
+        system.sh("sudo install skiff/build/skiff /usr/local/bin")
         assert "No clusters" in system.sh("skiff ls")
 
     def without_uidmap_each_command_names_the_cause(self):
         system = self.system
         system.sh("skiff cache prune; sudo apt-get remove --yes uidmap")
-        assert re.search("MISS +subordinate IDs: .*install the package uidmap", system.sh("skiff check", ok=False))
-        assert "install the package uidmap" in system.sh("skiff up")
+        assert re.search("MISS +subordinate IDs: .*uidmap.*sudo skiff prepare", system.sh("skiff check", ok=False))
+        assert "sudo skiff prepare" in system.sh("skiff up")
         system.api("skiff").create(*ordinary_pods())
         for command in *(f"why {name}" for name in SCRIPTS), "status":
             wait_for(command, lambda: "uidmap" in system.sh(f"skiff {command}", ok=False), pause=1)
 
-    def installing_uidmap_repairs_the_cluster(self):
+    def skiff_prepare_repairs_the_cluster(self):
         system = self.system
-        system.sh("sudo apt-get install --yes uidmap; skiff check; skiff stop; skiff up")
+        system.sh("sudo skiff prepare; skiff check; skiff stop; skiff up")
         check_ordinary_pods(system.api("skiff"), "-repaired")
         system.sh("skiff down")
 
@@ -220,18 +155,90 @@ class FirstHour:
         system.sh("sudo skiff down")
 
 
-def main(commit="HEAD"):
+def push_base_image(registry):
+    """A debootstrapped Debian 13 stands for the Dockerfile's base image."""
+    root = bootstrap("base-trixie", "trixie")
+    files = run("tar", "-c", "--exclude=*.deb", "-C", root, ".", text=False, timeout=None).stdout
+    proxy = start_proxy() | {"root/.npmrc": start_proxy()["etc/npmrc"]}
+    sources = "".join(
+        f"deb http://deb.debian.org/{archive} {suite} main\n"
+        for archive, suite in (
+            ("debian", "trixie"),
+            ("debian", "trixie-updates"),
+            ("debian-security", "trixie-security"),
+        )
+    )
+    settings = proxy | {"etc/apt/sources.list": sources}
+    layers = [files, images.layer(*(images.entry(name, text.encode()) for name, text in settings.items()))]
+    config = images.image_config(layers, ["bash"], search="/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+    registry.push_image("library/debian", "13-slim", config, layers, False)
+
+
+class ContainerBuilds:
+    """Debian unstable lacks Boost 1.83, and so builds in a container, as Ubuntu does."""
+
+    def __init__(self, commit):
+        self.system = Newcomer(tree("sid", *DOCKER_PACKAGES), commit, cgroups=True)
+        registry = images.Registry(sandbox.directory())
+        push_images(registry)
+        push_base_image(registry)
+        self.system.write({"etc/containers/registries.conf.d/mirror.conf": PODMAN_MIRROR})
+        self.system.start_docker(**{"registry-mirrors": ["http://localhost:5000"]})
+
+    def dev_run_installs_podman_where_docker_is_closed_to_the_user(self):
+        assert not any(map(self.system.has, ("cc", "python3", "podman", "newuidmap")))
+        log = self.system.dev_run()
+        plan = re.search(r"this command will\n.*install with apt, as root: .*podman.*\n.*with podman\n", log)
+        assert plan and plan.end() < log.index("./dev: installing uidmap")
+        assert re.search(r"^\[ *50%, step \d+ of \d+|^\[100%, step", log, re.M)
+
+    def dev_run_builds_with_docker(self):
+        """Keeps the objects that Podman's container has compiled, and links them again."""
+        self.system.as_root("usermod --append --groups docker you; apt-get remove --yes podman")
+        self.system.sh("rm skiff/build/skiff skiff/build/container/build/skiff")
+        assert re.search(r"with docker\n(?s:.*)Linking CXX executable skiff", self.system.dev_run())
+        self.system.sh("test -O skiff/build/container/build/skiff")
+
+    def the_package_starts_a_cluster_on_a_clean_system(self):
+        clean = System(tree("sid"))
+        clean.write(start_proxy())
+        releases.package(self.system.home / "skiff/build/skiff", clean.root / "srv/package")
+        clean.as_root(f"apt-get update; {APT_INSTALL} /srv/package/skiff_*.deb")
+        clean.as_root(": >/etc/subuid; : >/etc/subgid")
+        state = "dpkg-query --show; cat /etc/subuid /etc/subgid; ls -A /etc"
+        before = clean.sh(state)
+        assert "sudo skiff prepare" in clean.sh("skiff check", ok=False)
+        clean.sh("sudo skiff prepare; skiff check; skiff up", timeout=None)
+        check_ordinary_pods(clean.api("skiff"), "")
+        clean.sh("skiff down; sudo skiff prepare --undo")
+        assert clean.sh(state) == before
+        clean.sh("sudo apt-get purge --yes skiff")
+        assert not clean.has("skiff")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="./dev newcomer", description=__doc__)
+    parser.add_argument("--unstable", action="store_true", help="use Debian unstable, with Podman and with Docker")
+    parser.add_argument("commit", nargs="?", default="HEAD")
+    options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("./dev newcomer needs root")
     sandbox.enter()
-    hour = FirstHour(commit)
+    if options.unstable:
+        builds = ContainerBuilds(options.commit)
+        return sandbox.run_steps(
+            builds.dev_run_installs_podman_where_docker_is_closed_to_the_user,
+            builds.dev_run_builds_with_docker,
+            builds.the_package_starts_a_cluster_on_a_clean_system,
+        )
+    hour = FirstHour(options.commit)
     sandbox.run_steps(
         hour.dev_run_serves_the_page_until_ctrl_c,
         hour.without_uidmap_each_command_names_the_cause,
-        hour.installing_uidmap_repairs_the_cluster,
+        hour.skiff_prepare_repairs_the_cluster,
         hour.sudo_uses_the_logins_of_its_caller,
     )
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main()

@@ -23,6 +23,7 @@ import debian
 import sandbox
 import tools
 from common import ROOT, wait_for
+from slowdown import scaled
 
 KERNEL_PACKAGE = os.environ.get("SKIFF_VM_KERNEL", "linux-image-amd64")
 KERNEL = ROOT / "build" / "tools" / KERNEL_PACKAGE
@@ -141,7 +142,7 @@ class Machine:
         self.read_result()
 
     def read_result(self, seconds=600):
-        text, end = b"", time.monotonic() + seconds
+        text, end = b"", time.monotonic() + scaled(seconds)
         while not (done := re.search(rb"done (\d+)\r?\n$", text)):
             assert select.select([self.shell], [], [], max(0, end - time.monotonic()))[
                 0
