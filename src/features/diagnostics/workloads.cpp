@@ -61,8 +61,10 @@ std::string pull_advice(corev1::ContainerStatus c, const std::string& image) {
       return "to use the node's copy, set imagePullPolicy: IfNotPresent; a missing tag or :latest "
              "makes Always the default";
     case wellknown::PullFailure::untrusted_registry:
-      return fmt::format("put the registry's CA or client certificate in registries.yaml{}",
-                         kGuide);
+      return fmt::format(
+          "trust the registry's CA or that of a company's proxy: in the system's store or "
+          "SSL_CERT_FILE, or with a client certificate in registries.yaml{}",
+          kGuide);
     case wellknown::PullFailure::access_denied:
       // Registries also deny access to repositories that do not exist.
       return "add credentials to the pod's imagePullSecrets, correct the image name or, for a "
@@ -75,9 +77,18 @@ std::string pull_advice(corev1::ContainerStatus c, const std::string& image) {
           kGuide);
     case wellknown::PullFailure::rate_limited:
       return fmt::format("wait, log in with imagePullSecrets, or use a mirror{}", kGuide);
+    case wellknown::PullFailure::disk_full:
+      return "free disk space on the node, for example with: skiff image prune";
+    case wellknown::PullFailure::node_failure:
+      return "run skiff check on the node, and read its log";
+    case wellknown::PullFailure::unusable_content:
+      return "push the image again, and check that no proxy or login page answers for the registry";
     case wellknown::PullFailure::other:
       break;
   }
+  // containerd has the same wording.
+  if (std::string_view(waiting.message()).contains("no match for platform"))
+    return "use an image that is built for the node's architecture";
   return "correct the image name or, for a local build: " + load;
 }
 

@@ -15,6 +15,9 @@ enum class PullFailure : std::uint8_t {
   access_denied,
   registry_unavailable,
   rate_limited,
+  disk_full,
+  node_failure,  // of its files or processes
+  unusable_content,
 };
 
 inline constexpr std::pair<PullFailure, std::string_view> kPullFailureNotes[] = {
@@ -22,7 +25,10 @@ inline constexpr std::pair<PullFailure, std::string_view> kPullFailureNotes[] = 
     {PullFailure::untrusted_registry, " (the node's TLS settings do not match the registry)"},
     {PullFailure::access_denied, " (the registry denied access)"},
     {PullFailure::registry_unavailable, " (the registry is unavailable)"},
-    {PullFailure::rate_limited, " (the registry limits the rate of pulls)"}};
+    {PullFailure::rate_limited, " (the registry limits the rate of pulls)"},
+    {PullFailure::disk_full, " (the node's disk is too full)"},
+    {PullFailure::node_failure, " (the node cannot store the image)"},
+    {PullFailure::unusable_content, " (the registry's content cannot be used)"}};
 
 constexpr std::string_view pull_failure_note(PullFailure failure) {
   for (const auto& [cause, note] : kPullFailureNotes) {

@@ -34,11 +34,16 @@ wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_
   if (error.reason == runtime::kRegistryCertificate) return untrusted_registry;
   if (error.code == Code::unauthorized) return access_denied;
   if (error.code == Code::too_many_requests) return rate_limited;
-  // A full disk has the same code.
-  const bool no_space = error.reason == ErrorReason::from_errno(ENOSPC) ||
-                        error.reason == ErrorReason::from_errno(EDQUOT);
-  const bool failed = error.code == Code::unavailable || error.code == Code::timeout;
-  return failed && !no_space ? registry_unavailable : other;
+  const auto has_errno = [&](int number) {
+    return error.reason == ErrorReason::from_errno(number);
+  };
+  if (has_errno(ENOSPC) || has_errno(EDQUOT)) return disk_full;  // with the code unavailable
+  if (error.code == Code::unavailable || error.code == Code::timeout) return registry_unavailable;
+  if (error.code == Code::invalid || error.code == Code::too_large) return unusable_content;
+  // The errors of a CRI runtime have no reason.
+  const bool is_local =
+      error.code == Code::not_found ? has_errno(ENOENT) : error.reason != ErrorReason();
+  return is_local ? node_failure : other;
 }
 
 }  // namespace

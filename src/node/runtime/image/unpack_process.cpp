@@ -3,7 +3,7 @@
 //
 // The child reads the layer from a socket and writes one of these to a pipe:
 //   ok DIFF_ID SIZE
-//   CODE MESSAGE
+//   CODE ERRNO MESSAGE    with an ERRNO of 0 if no system call has failed
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/capability.h>
@@ -117,6 +117,16 @@ Result<void> send_layer(const ByteSource& source, int socket) {
   }
 }
 
+constexpr ErrorReason kUnpackerEnded{"UnpackerEnded"};
+
+int errno_of(const Error& error) {
+  for (int number = 1; number <= EHWPOISON; ++number) {
+    if (error.reason != ErrorReason() && error.reason == ErrorReason::from_errno(number))
+      return number;
+  }
+  return 0;
+}
+
 Result<UnpackedLayer> parse_report(std::string_view report, int status) {
   const std::string_view first = next_token(report, ' ');
   const auto fields = split_nonempty<std::string>(report, " ");
@@ -125,12 +135,15 @@ Result<UnpackedLayer> parse_report(std::string_view report, int status) {
   }
   if (const auto code = parse_integer<std::uint8_t>(first);
       code && *code < static_cast<std::uint8_t>(Code::canceled)) {
-    return Error{static_cast<Code>(*code), std::string(report)};
+    const int number = parse_integer<int>(next_token(report, ' ')).value_or(0);
+    return make_error(static_cast<Code>(*code),
+                      number == 0 ? ErrorReason() : ErrorReason::from_errno(number),
+                      std::string(report));
   }
-  return Error{Code::internal,
-               "failed to unpack the layer: the process ended with " +
-                   (WIFSIGNALED(status) ? sys::signal_name(WTERMSIG(status))
-                                        : fmt::format("exit code {}", WEXITSTATUS(status)))};
+  return make_error(Code::internal, kUnpackerEnded,
+                    "failed to unpack the layer: the process ended with " +
+                        (WIFSIGNALED(status) ? sys::signal_name(WTERMSIG(status))
+                                             : fmt::format("exit code {}", WEXITSTATUS(status))));
 }
 
 }  // namespace
@@ -152,9 +165,9 @@ int unpack_main(int argc, char** argv) {
     return unpack_layer(read_from(STDIN_FILENO), std::string(".") + kJailedLayer, limits);
   };
   const auto layer = run();
-  const std::string report =
-      layer ? fmt::format("ok {} {}", layer->diff_id, layer->size)
-            : fmt::format("{} {}", static_cast<int>(layer.error().code), layer.error().message);
+  const std::string report = layer ? fmt::format("ok {} {}", layer->diff_id, layer->size)
+                                   : fmt::format("{} {} {}", static_cast<int>(layer.error().code),
+                                                 errno_of(layer.error()), layer.error().message);
   (void)files::write_all(STDOUT_FILENO, report.substr(0, kMaxReportBytes), "the report");
   ::_exit(0);  // exit handlers would need more system calls
 }
