@@ -1,5 +1,6 @@
-"""The rule of the host matrix: where curl on the host reaches the registry, an image with whiteouts, an opaque directory and
-a second user runs, with root and without. Otherwise `skiff check` names the cause, and `skiff up` does nothing."""
+"""The rule of the host matrix: where curl on the host reaches the registry, an image with whiteouts, an opaque
+directory and a second user runs, with root and without. Otherwise `skiff check` names the cause, and `skiff up` does
+nothing."""
 import gzip
 import re
 
@@ -63,7 +64,7 @@ def assert_image_runs(api, image, name="matrix"):
 
 
 def assert_rule(user, registry_url, cause=None):
-    """Checks the rule for a LocalUser, and returns the output of `skiff check`. The registry has the image of publish().
+    """Checks the rule for a LocalUser, and returns the output of `skiff check`. The registry needs publish().
 
     `cause` is a regular expression for the reason why nothing can work on this host."""
     user.run("curl", "--fail", "--silent", "--show-error", f"{registry_url}/v2/")

@@ -1,4 +1,4 @@
-"""A container sees the same files and runs as the same user as with containerd, as root and rootless.
+"""A container sees the same files and runs as the same user as with containerd, as root, rootless and in a copy of the image.
 
 tests/e2e/run image_parity -k generated --image-seeds=FIRST,COUNT compares other generated images.
 
@@ -19,9 +19,12 @@ import pytest
 import sandbox
 from common import text_of, wait_for
 from containerd import Containerd
+from file_systems import FILE_SYSTEMS
 from images import build, busybox_rootfs, directory, docker_archive, entry, hard_link, layer, link
 from manifests import busybox_pod
+from networks import Network
 from node_state import process_with
+from nodes import Server
 from pods import start_pods
 from rootless_node import RootlessNode
 
@@ -142,6 +145,7 @@ def special_images():
             layer(link("lib", "/usr/lib"), entry("lib/x"), link("l", "../../t/new"), entry("l/y")),
         ],
         "root-entry": [layer(entry("./", type=tarfile.DIRTYPE, mode=0o700, uid=9), entry("./f"))],
+        "above-the-root": [layer(entry("../app"), entry("a/../../b/f"), hard_link("twin", "../../app"))],
         "replaced-directory": [layer(directory("d", 0o700, 9), directory("e", 0o711), link("d", "e"))],
         "setgid-parent": [layer(entry("d", type=tarfile.DIRTYPE, mode=0o2775, gid=7), entry("d/implicit/f"))],
         "acl": [layer(entry("f", mode=0o640, pax_headers=xattrs({"system.posix_acl_access": acl, "trusted.x": b"1"})))],
@@ -222,6 +226,21 @@ def rootless():
     return RootlessNode()
 
 
+@pytest.fixture(scope="module")
+def copying():
+    """Its file system has no extended attributes, so its layers have marker files."""
+    server = Server(network=Network.create())
+    FILE_SYSTEMS["ramfs"](server.data)
+    return server.start_node()
+
+
+def without_attributes(seen):
+    return {
+        path: {key: item[key] for key in item if "." not in key} if isinstance(item, dict) else item
+        for path, item in seen.items()
+    }
+
+
 def views_in_containerd(reference, archives):
     views = {}
     for name, (archive, snapshotter) in archives.items():
@@ -248,7 +267,7 @@ def views_in_skiff(node, archives, **options):
 
 
 @pytest.fixture
-def compare(reference, server, rootless):
+def compare(reference, server, rootless, copying):
     """A function that takes an archive of example.test/NAME:1 and a snapshotter by NAME. It returns how many containerd ran."""
 
     def compare(archives):
@@ -259,6 +278,8 @@ def compare(reference, server, rootless):
         for name, actual in views_in_skiff(rootless, accepted, from_host=rootless.id_in_container).items():
             devices = {path for path, item in expected[name].items() if isinstance(item, dict) and item.get("device")}
             assert actual == {key: expected[name][key] for key in expected[name].keys() - devices}, f"{name} rootless"
+        for name, actual in views_in_skiff(copying, accepted).items():
+            assert actual == without_attributes(expected[name]), f"{name} copied"
         for archive, _ in archives.values():
             archive.unlink()
         return len(expected)

@@ -1,6 +1,7 @@
 // What other modules do with unpacked layers.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -13,9 +14,17 @@ namespace skiff::runtime {
 // them, the directory gets a copy, which is mounted on itself. Blocks.
 Result<void> mount_layers(const std::vector<std::string>& layers, const std::string& path);
 
-// The entries that stand for one of a layer on a file system without overlayfs' whiteouts and
-// attributes. The layer keeps its checksums.
-enum class LayerPart : std::uint8_t { root, content };
-std::vector<sys::TreeEntry> with_marker_files(sys::TreeEntry entry, LayerPart part);
+// Converts layers for a file system without overlayfs' whiteouts and attributes. They keep their
+// checksums.
+class MarkerConverter {
+ public:
+  enum class Part : std::uint8_t { root, content };
+  // Returns what stands for an entry of a layer. Entries must come in the order of
+  // sys::walk_tree().
+  std::vector<sys::TreeEntry> convert(sys::TreeEntry entry, Part part);
+
+ private:
+  std::map<std::string, std::string> renamed_;  // for hard links to these files
+};
 
 }  // namespace skiff::runtime

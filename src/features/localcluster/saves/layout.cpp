@@ -8,7 +8,6 @@
 #include "cluster/staging.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/layers.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -124,10 +123,11 @@ Result<void> check_portable(const sys::TreeEntry& entry, const std::string& dire
   return invalid(entry.path + " is a link or special file where nodes write their own files");
 }
 
-std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry) {
+std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry,
+                                                    runtime::MarkerConverter& converter) {
   if (!is_covered(kLayers, entry.path)) return {entry};
-  using enum runtime::LayerPart;
-  return runtime::with_marker_files(entry, matches_exactly(kLayers, entry.path) ? root : content);
+  using enum runtime::MarkerConverter::Part;
+  return converter.convert(entry, matches_exactly(kLayers, entry.path) ? root : content);
 }
 
 bool adapt_xattrs(sys::TreeEntry& entry, bool rootless) {

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "skiff/lib/linux/tree_copy.hpp"
+#include "skiff/node/runtime/layers.hpp"
 
 namespace skiff::localcluster {
 
@@ -30,7 +31,8 @@ bool is_node_system_file(std::string_view path);
 Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory);
 
 // What stands for `entry` on a file system that overlayfs cannot use.
-std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry);
+std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry,
+                                                    runtime::MarkerConverter& converter);
 
 // Gives the overlayfs attributes of image layers the prefix that the importing user's nodes read.
 // Returns false if it had to remove other attributes that need root.

@@ -181,6 +181,7 @@ Result<void> write_archive(const std::string& root, const sys::TreeFilter& filte
 Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& admit) {
   SKIFF_CHECK(verify_checksum(fd));
   if (::mkdir(root.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + root);
+  runtime::MarkerConverter converter;
   const bool has_overlayfs = !sys::probe_file_system(root).no_overlay;
   SKIFF_TRY(sys::TreeWriter writer, sys::TreeWriter::open(root));
   const ArchiveHandle handle(archive_read_new(), archive_read_free);
@@ -199,9 +200,10 @@ Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& 
     SKIFF_TRY(sys::TreeEntry entry, entry_of(header));
     SKIFF_TRY(const bool wanted, admit(entry));
     if (!wanted) continue;
-    for (const auto& one : has_overlayfs ? std::vector{entry} : adapt_without_overlayfs(entry)) {
+    for (const auto& one :
+         has_overlayfs ? std::vector{entry} : adapt_without_overlayfs(entry, converter)) {
       SKIFF_CHECK(writer.add(one, [&](int file) {
-        return one.path == entry.path ? extract_content(a, entry, file) : Result<void>();
+        return S_ISREG(entry.mode) ? extract_content(a, entry, file) : Result<void>();
       }));
     }
   }

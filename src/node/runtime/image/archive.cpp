@@ -10,6 +10,7 @@
 
 #include "image/digest.hpp"
 #include "image/extract.hpp"
+#include "image/zstd.hpp"
 
 namespace skiff::runtime {
 
@@ -18,7 +19,6 @@ void ArchiveDeleter::operator()(archive* a) const noexcept { archive_read_free(a
 void add_filters(archive* a) {
   archive_read_support_filter_none(a);
   archive_read_support_filter_gzip(a);
-  archive_read_support_filter_zstd(a);
   archive_read_support_filter_xz(a);
   archive_read_support_filter_bzip2(a);
 }
@@ -65,7 +65,13 @@ class EntryReader {
   }
   Result<void> open() {
     if (::lseek(fd_, 0, SEEK_SET) < 0) return errno_error(errno, "failed to read the archive");
-    if (archive_read_open_fd(reader_.get(), fd_, 128U << 10U) != ARCHIVE_OK) return error();
+    std::string start(kZstdMagicBytes, '\0');
+    if (::pread(fd_, start.data(), start.size(), 0) > 0 && is_zstd(start))
+      zstd_.emplace(read_from(fd_));
+    const int status = zstd_
+                           ? archive_read_open(reader_.get(), &*zstd_, nullptr, read_zstd, nullptr)
+                           : archive_read_open_fd(reader_.get(), fd_, 128U << 10U);
+    if (status != ARCHIVE_OK) return error();
     return {};
   }
   // Null at the end.
@@ -84,7 +90,18 @@ class EntryReader {
   Error error() { return archive_error(reader_.get(), "not a readable image archive"); }
 
  private:
+  static la_ssize_t read_zstd(archive* a, void* zstd, const void** out) {
+    const auto bytes = static_cast<ZstdReader*>(zstd)->read();
+    if (!bytes) {
+      archive_set_error(a, EIO, "%s", bytes.error().message.c_str());
+      return ARCHIVE_FATAL;
+    }
+    *out = bytes->data();
+    return std::ssize(*bytes);
+  }
+
   int fd_;
+  std::optional<ZstdReader> zstd_;
   ArchiveReader reader_;
 };
 

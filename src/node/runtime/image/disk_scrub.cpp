@@ -81,11 +81,10 @@ bool is_mangled_checksum(std::string_view recorded, std::string_view actual) {
 LayerChecksums layer_checksums(const std::string& layer, LayerCheck check, Pace* pace) {
   std::uint64_t metadata = 0, content = 0, size = 0;
   std::vector<char> buffer;
-  const auto visit = [&](const std::string& path, const struct stat& st) {
+  const auto visit = [&](const std::string& path, const struct stat& st, const std::string& file) {
     if (pace != nullptr && !pace->spend(kBytesPerEntry)) return false;
     std::uint64_t hash = 0;
     const auto add = [&hash](std::string_view bytes) { hash = hash_bytes(bytes, hash); };
-    const std::string file = layer + path;
     add(fmt::format("{} {} {} {} {}", path, st.st_mode, st.st_uid, st.st_gid, st.st_rdev));
     if (S_ISREG(st.st_mode)) {
       add(fmt::format("{} {} {}", st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec));
@@ -103,13 +102,13 @@ LayerChecksums layer_checksums(const std::string& layer, LayerCheck check, Pace*
   // which cannot use them, such a layer looks damaged.
   const bool may_have_markers = has_marker_files({layer});
   sys::for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
-    if (!may_have_markers) return visit(path, st);
+    if (!may_have_markers) return visit(path, st, layer + path);
     const auto [parent, name] = split_path(path);
-    if (!is_marker(name, st) || st.st_size != 0) return visit(path, st);
+    if (!is_marker(name, st)) return visit(path, st, layer + path);
     if (name.starts_with(flag_marker(""))) return true;
-    struct stat whiteout = st;
-    whiteout.st_mode = S_IFCHR;
-    return visit(parent + "/" + name.substr(kWhiteoutPrefix.size()), whiteout);
+    struct stat native = st;
+    if (st.st_size == 0) native.st_mode = S_IFCHR;
+    return visit(parent + "/" + name.substr(kWhiteoutPrefix.size()), native, layer + path);
   });
   return {size, fmt::format("{:016x}", metadata), fmt::format("{:016x}", content)};
 }

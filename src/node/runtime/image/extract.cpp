@@ -52,16 +52,25 @@ bool remove_entry(int parent, const std::string& name) {
   return ::unlinkat(parent, name.c_str(), AT_REMOVEDIR) == 0;
 }
 
-// Opens a marker file (layer_stack.hpp) of the layer `root` for writing. Sets errno on failure.
-UniqueFd add_marker(int root, int directory, const std::string& name) {
+// Creates a marker file (layer_stack.hpp) in the layer `root`. These set errno on failure.
+bool add_marker(int root, int directory, const std::string& name) {
   const auto create = [](int at, const std::string& file) {
-    return UniqueFd(::openat(at, file.c_str(), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
+    constexpr int kFlags = O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
+    return static_cast<bool>(UniqueFd(::openat(at, file.c_str(), kFlags, 0600)));
   };
-  return create(root, flag_marker(kMarkersFlag)) ? create(directory, name) : UniqueFd();
+  return create(root, flag_marker(kMarkersFlag)) && create(directory, name);
 }
 
 bool add_flag(int root, int directory, std::string_view flag) {
   return set_layer_flag(directory, flag) || add_marker(root, directory, flag_marker(flag));
+}
+
+// Makes the file `source`, which holds the target of a link to a lower layer, the marker of `name`.
+bool add_link_marker(int root, int source_directory, const std::string& source, int directory,
+                     const std::string& name) {
+  const std::string marker = whiteout_marker(name);
+  return add_marker(root, directory, marker) && ::unlinkat(directory, marker.c_str(), 0) == 0 &&
+         ::linkat(source_directory, source.c_str(), directory, marker.c_str(), 0) == 0;
 }
 
 // The attributes of overlayfs and of security modules would let a layer control the host's
@@ -245,9 +254,7 @@ Result<void> Extractor::add_hard_link(const std::string& path, const std::string
   if (from && st.st_mode == 0 && entry_status(from->get(), whiteout_marker(name)).st_size > 0) {
     // The target is itself a link to a lower layer.
     SKIFF_TRY(const Entry at, replace(path));
-    const std::string marker = whiteout_marker(at.name);
-    ::unlinkat(at.directory, marker.c_str(), 0);
-    if (::linkat(from->get(), whiteout_marker(name).c_str(), at.directory, marker.c_str(), 0) == 0)
+    if (add_link_marker(root(), from->get(), whiteout_marker(name), at.directory, at.name))
       return {};
     return unpack_error("linking to " + target, path);
   }
@@ -271,12 +278,12 @@ Result<void> Extractor::add_lower_link(const std::string& path, const std::strin
     return files::write_all(fd, target, path);
   }));
   if (is_flagged) return {};
-  SKIFF_TRY(const Entry at, replace(path));
-  const std::string name = whiteout_marker(at.name);
-  ::unlinkat(at.directory, name.c_str(), 0);
-  const UniqueFd marker = add_marker(root(), at.directory, name);
-  if (!marker) return unpack_error("linking to " + target, path);
-  return files::write_all(marker.get(), target, path);
+  SKIFF_TRY(const Entry at, open_parent(path));
+  if (add_link_marker(root(), at.directory, at.name, at.directory, at.name) &&
+      ::unlinkat(at.directory, at.name.c_str(), 0) == 0) {
+    return {};
+  }
+  return unpack_error("linking to " + target, path);
 }
 
 Result<void> Extractor::link_outside(const std::string& path, const std::string& source) {

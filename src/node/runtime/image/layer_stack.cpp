@@ -167,21 +167,33 @@ bool has_marker_files(const std::vector<std::string>& layers) {
   });
 }
 
-std::vector<sys::TreeEntry> with_marker_files(sys::TreeEntry entry, LayerPart part) {
-  const auto marker = [&](const std::string& directory, const std::string& name) {
-    return sys::TreeEntry{directory + "/" + name, S_IFREG | 0600, entry.uid, entry.gid};
+std::vector<sys::TreeEntry> MarkerConverter::convert(sys::TreeEntry entry, Part part) {
+  const auto marker = [&](std::string path) {
+    return sys::TreeEntry{std::move(path), S_IFREG | 0600, entry.uid, entry.gid};
+  };
+  const auto take_flag = [&](std::string_view flag) {
+    std::size_t removed = 0;
+    for (std::string prefix : kOverlayPrefixes) removed += entry.xattrs.erase(prefix.append(flag));
+    return removed != 0;
   };
   const auto [parent, name] = split_path(entry.path);
-  if (S_ISCHR(entry.mode) && entry.device == 0) return {marker(parent, whiteout_marker(name))};
+  const std::string whiteout = parent + "/" + whiteout_marker(name);
+  if (S_ISCHR(entry.mode) && entry.device == 0) return {marker(whiteout)};
   if (name == flag_marker(kMarkersFlag)) return {};  // the root has brought it
-  if (!S_ISDIR(entry.mode)) return {std::move(entry)};
-  std::vector<sys::TreeEntry> out = {entry};
-  if (part == LayerPart::root) out.push_back(marker(entry.path, flag_marker(kMarkersFlag)));
-  for (const auto flag : {kOpaqueFlag, kImplicitFlag, kLowerLinkFlag, kLostOwnersFlag}) {
-    std::size_t removed = 0;
-    for (std::string prefix : kOverlayPrefixes) removed += out[0].xattrs.erase(prefix.append(flag));
-    if (removed != 0) out.push_back(marker(entry.path, flag_marker(flag)));
+  if (const auto target = renamed_.find(entry.hard_link_target); target != renamed_.end()) {
+    entry.hard_link_target = target->second;
+    entry.path = whiteout;
+  } else if (S_ISREG(entry.mode) && take_flag(kLowerLinkFlag)) {
+    renamed_[entry.path] = whiteout;
+    entry.path = whiteout;
   }
+  if (!S_ISDIR(entry.mode)) return {std::move(entry)};
+  std::vector<sys::TreeEntry> out;
+  if (part == Part::root) out.push_back(marker(entry.path + "/" + flag_marker(kMarkersFlag)));
+  for (const auto flag : {kOpaqueFlag, kImplicitFlag, kLowerLinkFlag, kLostOwnersFlag}) {
+    if (take_flag(flag)) out.push_back(marker(entry.path + "/" + flag_marker(flag)));
+  }
+  out.insert(out.begin(), std::move(entry));
   return out;
 }
 

@@ -4,7 +4,7 @@ namespace skiff::runtime {
 namespace {
 
 Error zstd_error(std::string_view cause) {
-  return invalid("failed to unpack the layer: zstd: " + std::string(cause));
+  return invalid("failed to decompress: zstd: " + std::string(cause));
 }
 
 }  // namespace

@@ -208,9 +208,10 @@ TEST_CASE("a layer keeps its meaning and its checksums with marker files") {
                  native.path)
               .has_value());
   auto writer = sys::TreeWriter::open(marked.path);
+  MarkerConverter converter;
   const auto convert = [&](const sys::TreeEntry& entry, int) -> Result<void> {
-    const auto part = entry.path == "l" ? LayerPart::root : LayerPart::content;
-    for (const auto& one : with_marker_files(entry, part))
+    using enum MarkerConverter::Part;
+    for (const auto& one : converter.convert(entry, entry.path == "l" ? root : content))
       SKIFF_CHECK(writer->add(one, [](int) { return Result<void>(); }));
     return {};
   };
