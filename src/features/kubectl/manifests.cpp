@@ -8,6 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/stored_json.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/http/connect_limits.hpp"
 #include "skiff/lib/http/proxy.hpp"
 #include "skiff/lib/http/redirect.hpp"
 #include "skiff/program/cmdutil/manifest_text.hpp"
@@ -74,43 +75,17 @@ std::vector<std::string> expand_pattern(const std::string& path) {
   return out;
 }
 
-// Removes USER:PASSWORD@ from `url`. Returns the Authorization header for it, or "".
-Result<std::string> take_credentials(std::string& url) {
-  const std::size_t begin = url.find("://") + 3;
-  const std::size_t at = url.rfind('@', url.find_first_of("/?#", begin));
-  if (at == url.npos) return std::string();
-  const std::string user = url.substr(begin, at - begin);
-  url.erase(begin, user.size() + 1);
-  const auto decoded = http::percent_decode(user.find(':') == user.npos ? user + ":" : user);
-  if (!decoded) return bad_request("invalid user or password for " + url);
-  return "Basic " + base64_encode(*decoded);
-}
-
-Task<Result<http::ClientResponse>> get_with_redirects(http::Client* client, std::string url,
-                                                      std::string authorization) {
-  const std::string first = url;
-  constexpr int kMaxRedirects = 10;
-  for (int i = 0; i < kMaxRedirects; ++i) {
-    http::ClientRequest request{.url = url, .timeout = 10min, .max_body = kMaxManifestBytes};
-    http::allow_proxy(request);
-    if (!authorization.empty() && http::same_origin(first, url)) {
-      request.headers.add("Authorization", authorization);
-    }
-    SKIFF_CO_TRY(auto response, co_await client->request(std::move(request)));
-    const std::string location(response.headers.get("Location"));
-    if (response.status / 100 != 3 || location.empty()) co_return response;
-    SKIFF_CO_TRY(const http::Url from, http::Url::parse(url));
-    url = http::resolve_location(from, location);
-  }
-  co_return bad_request("too many redirects");
-}
-
 Task<Result<std::string>> download_manifest(Env env, std::string url, std::string authorization) {
   constexpr int kAttempts = 3;
-  http::Client client(env);  // trusts the system's CAs, and has none of the cluster's credentials
+  // It trusts the system's CAs, and has none of the cluster's credentials.
+  http::Client client(env, {.connect_timeout = http::kLimitEachStep});
+  http::ClientRequest request{
+      .url = url.substr(0, url.find('#')), .timeout = 10min, .max_body = kMaxManifestBytes};
+  http::allow_proxy(request);
+  if (!authorization.empty()) request.headers.add("Authorization", authorization);
+  const http::RedirectRules rules{.plain_http = http::RedirectRules::PlainHttp::follow};
   for (int attempt = 1;; ++attempt) {
-    auto response =
-        co_await get_with_redirects(&client, url.substr(0, url.find('#')), authorization);
+    auto response = co_await http::request_with_redirects(&client, request, rules);
     if (response && response->status == 200) co_return std::move(response->body);
     if (attempt == kAttempts || (response && response->status < 500)) {
       co_return bad_request(fmt::format(
@@ -135,7 +110,7 @@ Task<Result<std::vector<Value>>> read_source(Session* s, std::string source) {
   if (!is_url && source != "-") co_return read_manifests(source, s->request.recursive);
   std::string authorization;
   if (is_url) {
-    SKIFF_CO_TRY(authorization, take_credentials(source));
+    SKIFF_CO_TRY(authorization, http::take_user_info(source));
   }
   auto reading =
       is_url ? download_manifest(s->env, source, authorization) : read_whole_input(s->env.executor);

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <boost/beast/http/status.hpp>
 #include "skiff/lib/base/ip_address.hpp"
+#include "url_text.hpp"
 
 namespace skiff::http {
 
@@ -235,6 +236,15 @@ std::string Url::authority() const {
   std::string out = bracket_host(host);
   if (port != (tls ? 443 : 80)) out += fmt::format(":{}", port);
   return out;
+}
+
+std::string_view written_authority(std::string_view url) {
+  const std::size_t scheme_end = url.find("://");
+  if (scheme_end == std::string_view::npos) return {};
+  url.remove_prefix(scheme_end + 3);
+  url = url.substr(0, url.find_first_of("/?#"));
+  if (url.ends_with(':')) url.remove_suffix(1);
+  return url;
 }
 
 std::string bearer_token(const Request& request) {

@@ -128,13 +128,22 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
   SKIFF_TRY(const CString name, CString::from(host, "the host name"));
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
-  hints.ai_flags = AI_ADDRCONFIG;
+  const bool is_localhost = host == "localhost" || host.ends_with(".localhost");
+  const std::string service = fmt::to_string(port);
   addrinfo* found = nullptr;
-  const int rc = ::getaddrinfo(name.c_str(), fmt::to_string(port).c_str(), &hints, &found);
-  // Some hosts leave these names (RFC 6761) to an NSS module, which a static binary cannot load.
-  if (rc != 0 && (host == "localhost" || host.ends_with(".localhost"))) {
-    return resolve("127.0.0.1", port);
+  // The flag saves queries for an IP family that this host lacks. It also hides that family's
+  // loopback addresses, which remain reachable.
+  int rc = EAI_NONAME;
+  if (!is_localhost) {
+    hints.ai_flags = AI_ADDRCONFIG;
+    rc = ::getaddrinfo(name.c_str(), service.c_str(), &hints, &found);
   }
+  if (rc == EAI_NONAME || rc == EAI_NODATA || rc == EAI_ADDRFAMILY) {
+    hints.ai_flags = 0;
+    rc = ::getaddrinfo(name.c_str(), service.c_str(), &hints, &found);
+  }
+  // Some hosts leave these names (RFC 6761) to an NSS module, which a static binary cannot load.
+  if (rc != 0 && is_localhost) return resolve("127.0.0.1", port);
   if (rc != 0) {
     const ErrorReason reason = rc == EAI_NONAME || rc == EAI_NODATA ? kNoSuchHost : ErrorReason();
     return make_error(Code::unavailable, reason,
@@ -161,7 +170,7 @@ Result<int> start_connect(const Endpoint& endpoint) {
 
 Error connect_failure(int number, const Endpoint& endpoint) {
   Error error = errno_error(
-      number, fmt::format("failed to connect to {}:{}", address_text(endpoint), endpoint.port()));
+      number, "failed to connect to " + join_host_port(address_text(endpoint), endpoint.port()));
   error.code = Code::unavailable;
   return error;
 }

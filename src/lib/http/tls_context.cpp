@@ -17,6 +17,11 @@ namespace {
 // The protocols of RFC 7301 that servers and clients support, in order of preference.
 constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
+// Go's order: AES-128 first, but ChaCha20 for a client that prefers it for lack of AES hardware.
+constexpr const char* kAeadCiphers = "ECDHE+AESGCM+AES128:ECDHE+AESGCM:ECDHE+CHACHA20";
+// Go's clients also offer these, for old servers.
+constexpr const char* kCbcCiphers =
+    "ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA";
 constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for
 
 // Set for the sessions of decline_alpn().
@@ -62,8 +67,7 @@ int prefer_x25519(SSL* ssl, int* /*alert*/, void* /*arg*/) {
 
 void set_common(SSL_CTX* context) {
   SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
-  // Go's order: AES-128 first, but ChaCha20 for a client that prefers it for lack of AES hardware.
-  SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM+AES128:ECDHE+AESGCM:ECDHE+CHACHA20");
+  SSL_CTX_set_cipher_list(context, kAeadCiphers);
   SSL_CTX_set_ciphersuites(
       context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256");
   SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384");
@@ -166,6 +170,9 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
+  SSL_CTX_set_cipher_list(context, fmt::format("{}:{}", kAeadCiphers, kCbcCiphers).c_str());
+  // As in Go, a server need not support RFC 5746. Many proxies that intercept TLS do not.
+  SSL_CTX_set_options(context, SSL_OP_LEGACY_SERVER_CONNECT);
   // In TLS 1.2, the list also restricts the curve of the server's certificate.
   SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521");
   if (!options.identity.empty()) {

@@ -5,6 +5,7 @@
 
 #include "parsed_certificate.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/pem.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -57,9 +58,10 @@ Result<void> TrustStore::add_pem(std::string_view pem, IfInvalid if_invalid) {
 }
 
 Result<void> TrustStore::add_system() {
+  Result<void> from_file;
   if (const std::string file = variable_or("SSL_CERT_FILE", ""); !file.empty()) {
-    SKIFF_TRY(const std::string pem, annotate(files::read(file), "SSL_CERT_FILE"));
-    SKIFF_CHECK(annotate(add_pem(pem), "SSL_CERT_FILE"));
+    const Result<std::string> pem = files::read(file);
+    from_file = annotate(pem ? add_pem(*pem) : Result<void>(pem.error()), "SSL_CERT_FILE");
   } else {
     for (const char* bundle : kSystemBundles) {
       const Result<std::string> pem = files::read(bundle);
@@ -74,6 +76,9 @@ Result<void> TrustStore::add_system() {
       (void)add_pem(files::read_or_empty(directory + "/" + name));  // there are other files too
     }
   }
+  // As in Go, the directories alone are enough.
+  if (from_file || roots_.empty()) return from_file;
+  log::warn("pki", "ignoring a file of trusted CAs", {{"error", from_file.error()}});
   return {};
 }
 

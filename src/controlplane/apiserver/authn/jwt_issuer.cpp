@@ -6,7 +6,9 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/connect_limits.hpp"
 #include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/http/redirect.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -51,6 +53,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   out->algorithms_ = std::move(algorithms);
   http::ClientOptions options;
   options.tls.ca_pem = issuer.certificate_authority();
+  options.connect_timeout = http::kLimitEachStep;
   out->client_ = std::make_shared<http::Client>(env, std::move(options));
   return out;
 }
@@ -135,9 +138,9 @@ Task<Result<std::string>> JwtIssuer::get(std::string url, std::string bearer_tok
   http::allow_proxy(request);
   request.url = url;
   if (!bearer_token.empty()) request.headers.add("Authorization", "Bearer " + bearer_token);
-  request.timeout = 10s;
+  request.timeout = 30s;
   request.max_body = kMaxIssuerDocument;
-  const auto response = co_await client_->request(std::move(request));
+  const auto response = co_await http::request_with_redirects(client_.get(), std::move(request));
   if (!response) co_return annotate(response.error(), url);
   if (response->status != 200) {
     co_return unavailable(fmt::format("{} returned {}", url, response->status));
@@ -153,7 +156,11 @@ Task<Result<void>> JwtIssuer::fetch_keys() {
                       document["issuer"].as_string() + "\"");
   }
   std::string jwks_uri = document["jwks_uri"].as_string();
-  if (!jwks_uri.starts_with("https://")) co_return invalid("jwks_uri is not an https:// URL");
+  SKIFF_CO_TRY(const http::Url url, annotate(http::Url::parse(jwks_uri), "jwks_uri"));
+  // Whoever can change the keys on their way can log in as any user.
+  if (!url.tls) {
+    SKIFF_CO_CHECK(annotate(http::allow_plain_http(url), "jwks_uri"));
+  }
   SKIFF_CO_TRY(const std::string set, co_await get(std::move(jwks_uri)));
   SKIFF_CO_TRY(keys_, parse_key_set(set));
   co_return Result<void>();

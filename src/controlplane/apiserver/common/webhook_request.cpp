@@ -55,26 +55,24 @@ WebhookUrl WebhookUrl::split(std::string url) {
 Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string origin,
                                                    WebhookTransport transport,
                                                    http::ClientRequest request) {
-  constexpr int kMaxRedirects = 10;
   const TimePoint deadline = clock->now() + request.timeout;
-  for (int i = 0; i < kMaxRedirects; ++i) {
-    auto response = co_await send_with_retries(clock, transport, request);
-    if (!response || (response->status != 307 && response->status != 308)) co_return response;
-    const std::string location(response->headers.get("Location"));
-    if (location.empty()) co_return response;
-    SKIFF_CO_TRY(const http::Url from, http::Url::parse(origin + request.url));
-    SKIFF_CO_TRY(const http::Url to, http::Url::parse(http::resolve_location(from, location)));
-    if (to.tls != from.tls || to.authority() != from.authority()) {
-      co_return Error{Code::unavailable, "failed to follow the redirect to " + location +
-                                             ": it leads to another origin"};
+  // The check below refuses plain HTTP too, whatever SKIFF_PLAIN_HTTP_HOSTS says.
+  for (http::RedirectChain chain({.plain_http = http::RedirectRules::PlainHttp::follow});;) {
+    SKIFF_CO_TRY(auto response, co_await send_with_retries(clock, transport, request));
+    request.url = origin + request.url;
+    SKIFF_CO_TRY(const bool redirected, chain.follow(response.status, response.headers, request));
+    if (!redirected) co_return response;
+    if (!http::same_origin(request.url, origin)) {
+      co_return unavailable("failed to follow the redirect to " + request.url +
+                            ": it leads to another origin");
     }
+    SKIFF_CO_TRY(const http::Url to, http::Url::parse(request.url));
     request.url = to.target;
     request.timeout = deadline - clock->now();
     if (request.timeout <= Duration::zero()) {
       co_return Error{Code::timeout, "failed to follow a redirect: timed out"};
     }
   }
-  co_return Error{Code::unavailable, "failed to follow a redirect: too many redirects"};
 }
 
 KubeconfigWebhook::KubeconfigWebhook(Env env, client::ClusterAccess access)

@@ -7,7 +7,9 @@
 #include "client/response_reader.hpp"
 #include "client/tunnel.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/connect_limits.hpp"
 #include "sockets.hpp"
+#include "url_text.hpp"
 #include "write.hpp"
 
 namespace skiff::http {
@@ -35,15 +37,29 @@ bool needs_tunnel(const ProxyServer& proxy, const Url& url) {
   return url.tls || proxy.protocol == ProxyProtocol::socks5;
 }
 
+struct ConnectStep {
+  const char* name;
+  Duration limit;
+};
+constexpr ConnectStep kDialStep{"connecting", 30s}, kTunnelStep{"opening the tunnel", 1min},
+    kHandshakeStep{"TLS handshake", 10s};
+
+template <class T>
+Task<Result<T>> run_step(const Pool& pool, ConnectStep step, Task<Result<T>> task) {
+  if (pool.options.connect_timeout != kLimitEachStep) return task;
+  return with_timeout(*pool.env.clock, step.limit, step.name, std::move(task));
+}
+
 Task<Result<void>> connect_through(Pool* pool, Stream* stream, ProxyServer proxy, Url url) {
   if (proxy.url.tls) {
     SKIFF_CO_TRY(SslPtr session,
                  pool->tls->client_session(pool->env.clock->wall(), proxy.url.host));
     stream->set_tls(std::move(session));
-    SKIFF_CO_CHECK(co_await stream->handshake());
+    SKIFF_CO_CHECK(co_await run_step(*pool, kHandshakeStep, stream->handshake()));
   }
   if (!needs_tunnel(proxy, url)) co_return Result<void>();
-  co_return co_await open_tunnel(stream, std::move(proxy), std::move(url));
+  co_return co_await run_step(*pool, kTunnelStep,
+                              open_tunnel(stream, std::move(proxy), std::move(url)));
 }
 
 using Connected = Result<std::unique_ptr<Stream>>;
@@ -58,7 +74,8 @@ Task<void> connect_later(Pool* pool, std::span<const Endpoint> endpoints,
 }
 
 // Connects to the first of `endpoints`. If that takes long, the others are tried meanwhile (RFC
-// 8305), because packets to an address may be dropped, typically those of one IP family.
+// 8305), because packets to an address may be dropped, typically those of one IP family. As in
+// Go, the error is that of the first; the last is often one to which this host has no route.
 Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
   const std::span<const Endpoint> rest = endpoints.subspan(1);
   const Result<int> fd = start_connect(endpoints.front());
@@ -74,7 +91,9 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
     error = connect_failure(number, endpoints.front());
   }
   if (rest.empty() || other) co_return error;
-  co_return co_await connect_any(pool, rest);
+  Connected next = co_await connect_any(pool, rest);
+  if (!next) co_return error;
+  co_return std::move(next);
 }
 
 }  // namespace
@@ -154,7 +173,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
 Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<ProxyServer> proxy,
                                                     bool may_resume) {
   const Url peer = proxy ? proxy->url : url;
-  Result<std::unique_ptr<Stream>> stream = co_await connect_tcp(peer);
+  Result<std::unique_ptr<Stream>> stream = co_await run_step(*this, kDialStep, connect_tcp(peer));
   if (stream && proxy) {
     const Result<void> opened = co_await connect_through(this, stream->get(), *proxy, url);
     if (!opened) stream = opened.error();
@@ -169,7 +188,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   if (!session) co_return session.error();
   const bool resuming = offers_session(**session);
   (*stream)->set_tls(std::move(*session));
-  const Result<void> handshake = co_await (*stream)->handshake();
+  const Result<void> handshake = co_await run_step(*this, kHandshakeStep, (*stream)->handshake());
   if (handshake) co_return stream;
   if (!resuming) co_return handshake.error();
   // Some servers fail the handshake instead of ignoring a ticket that they cannot use.
@@ -195,11 +214,12 @@ void Client::close_idle() noexcept { pool_->idle.clear(); }
 namespace {
 
 // Takes the internal headers out of `request`, and adds those that the client supplies.
-void complete_headers(const ClientOptions& options, const Url& url, ClientRequest& request) {
+void complete_headers(const ClientOptions& options, ClientRequest& request) {
   request.headers.erase(kBodyFollows);
   request.headers.erase(kProxyAllowed);
   Headers headers;
-  if (!request.headers.has("Host")) headers.add("Host", url.authority());
+  if (!request.headers.has("Host"))
+    headers.add("Host", std::string(written_authority(request.url)));
   if (!options.user_agent.empty() && !request.headers.has("User-Agent")) {
     headers.add("User-Agent", options.user_agent);
   }
@@ -230,7 +250,8 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
     SKIFF_TRY(out.proxy, proxy_for(out.url));
   }
   if (out.proxy && !needs_tunnel(*out.proxy, out.url)) {
-    out.url.target = out.origin + out.url.target;  // absolute form (RFC 9112 section 3.2.2)
+    // The absolute form (RFC 9112 section 3.2.2).
+    out.url.target = fmt::format("http://{}{}", written_authority(request.url), out.url.target);
     if (out.proxy->login) {
       request.headers.set("Proxy-Authorization", out.proxy->login->authorization());
     }
@@ -250,7 +271,7 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
   }
   if (options.max_idle_per_host == 0) framing.connection = "close";  // RFC 9112 section 9.6
   if (request.headers.has("Upgrade")) framing.connection = "Upgrade";
-  complete_headers(options, out.url, request);
+  complete_headers(options, request);
   out.head = request_head(out.method == Method::other ? request.method_name : name_of(out.method),
                           out.url.target, request.headers, framing);
   return out;
@@ -260,6 +281,7 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
                                               std::optional<ProxyServer> proxy) {
   Task<Result<std::unique_ptr<Stream>>> connecting =
       pool->connect(std::move(url), std::move(proxy));
+  if (pool->options.connect_timeout == kLimitEachStep) return connecting;
   return with_timeout(*pool->env.clock, pool->options.connect_timeout, "connecting",
                       std::move(connecting));
 }

@@ -12,6 +12,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "sockets.hpp"
 #include "stream.hpp"
+#include "url_text.hpp"
 
 namespace skiff::http {
 namespace {
@@ -379,7 +380,7 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
           request.method == Method::other ? request.method_name : name_of(request.method));
   out.add(":scheme", url.tls ? "https" : "http");
   const std::string* host = request.headers.find("Host");
-  out.add(":authority", host != nullptr ? *host : url.authority());
+  out.add(":authority", host != nullptr ? *host : std::string(written_authority(request.url)));
   out.add(":path", url.target);
   out.add("te", "trailers");
   for (const Headers::Field& f : request.headers) {

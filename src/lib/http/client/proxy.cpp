@@ -8,6 +8,7 @@
 #include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/fixed_proxy.hpp"
+#include "url_text.hpp"
 
 namespace skiff::http {
 namespace {
@@ -115,12 +116,16 @@ Result<ProxyServer> ProxyServer::parse(std::string_view text) {
   return proxy;
 }
 
+bool matches_host_list(const Url& url, std::string_view list) {
+  const std::string host = lower(url.host), entries = lower(list);
+  return std::ranges::any_of(split(entries, ','), [&](std::string_view entry) {
+    return matches_entry(trim(entry), host, url.port);
+  });
+}
+
 bool bypasses_proxy(const Url& url, std::string_view no_proxy) {
-  const std::string host = lower(url.host);
-  const std::string list = "127.0.0.0/8,::1," + lower(no_proxy);
-  return host == "localhost" || std::ranges::any_of(split(list, ','), [&](std::string_view entry) {
-           return matches_entry(trim(entry), host, url.port);
-         });
+  return iequals(url.host, "localhost") || matches_host_list(url, "127.0.0.0/8,::1") ||
+         matches_host_list(url, no_proxy);
 }
 
 Result<std::optional<ProxyServer>> proxy_for(const Url& url) {

@@ -29,7 +29,8 @@ struct Pool {
 
   Env env;
   ClientOptions options;
-  IsolatedCalls lookups{env};  // by host and port
+  // By host and port. A client that retries gets the answer that came too late for it before.
+  IsolatedCalls lookups{env, 30s};
   Scratch scratch;
   std::shared_ptr<const TlsContext> tls;                    // null until the first HTTPS request
   std::map<std::string, std::vector<IdleConnection>> idle;  // by origin, the latest used last

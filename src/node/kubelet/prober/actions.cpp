@@ -91,19 +91,9 @@ std::string_view without_origin(std::string_view reference) {
   return reference.substr(std::min(reference.find_first_of("/?#", at + 2), reference.size()));
 }
 
-// Changes `request` to follow the response, if that redirects to the same host.
-bool follow_redirect(const http::ResponseStream& response, http::ClientRequest& request) {
-  constexpr int kRedirects[] = {301, 302, 303, 307, 308};
-  const std::string location = escape_url(response.headers().get("Location"));
-  const auto from = http::Url::parse(request.url);
-  if (std::ranges::count(kRedirects, response.status()) == 0 || location.empty() || !from)
-    return false;
-  std::string next = http::resolve_location(*from, location);
-  const auto to = http::Url::parse(next);
-  if (!to || to->host != from->host) return false;
-  if (without_origin(location) != location) request.headers.erase(kHostHeader);
-  request.url = std::move(next);
-  return true;
+bool same_host(const std::string& a, const std::string& b) {
+  const auto first = http::Url::parse(a), second = http::Url::parse(b);
+  return first && second && first->host == second->host;
 }
 
 }  // namespace
@@ -145,12 +135,18 @@ Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> http_get(http::Client* client,
                                                              http::ClientRequest request) {
-  constexpr int kMaxRedirects = 10;
-  for (int i = 0; i < kMaxRedirects; ++i) {
-    auto response = co_await client->stream(request);
-    if (!response || !follow_redirect(**response, request)) co_return std::move(response);
+  const std::string first = request.url;
+  http::RedirectChain chain({.plain_http = http::RedirectRules::PlainHttp::follow,
+                             .credentials = http::RedirectRules::Credentials::any_port});
+  for (;;) {
+    SKIFF_CO_TRY(auto response, co_await client->stream(request));
+    const Result<bool> redirected = chain.follow(response->status(), response->headers(), request);
+    if (!redirected && redirected.error().reason == http::kTooManyRedirects) {
+      co_return redirected.error();
+    }
+    // A redirect that leaves the host counts as the response.
+    if (!redirected || !*redirected || !same_host(first, request.url)) co_return response;
   }
-  co_return unavailable(fmt::format("stopped after {} redirects", kMaxRedirects));
 }
 
 Task<Result<std::string>> read_body_start(http::ResponseStream* response) {

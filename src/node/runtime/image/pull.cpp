@@ -18,6 +18,7 @@
 #include "skiff/lib/base/memory_policy.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/http/connect_limits.hpp"
 #include "skiff/node/runtime/runtime.hpp"
 
 namespace skiff::runtime {
@@ -337,6 +338,7 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
 Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     const RegistrySettings& settings) const {
   http::ClientOptions http;
+  http.connect_timeout = http::kLimitEachStep;
   http.tls.insecure_skip_verify = settings.skip_tls_verify;
   http.tls.trust_system_too = true;  // blob storage and token services may have public certificates
   const std::pair<const std::string*, std::string*> pem_files[] = {

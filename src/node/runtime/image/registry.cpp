@@ -17,7 +17,8 @@
 namespace skiff::runtime {
 namespace {
 
-constexpr int kMaxRedirects = 10;
+using PlainHttp = http::RedirectRules::PlainHttp;
+
 constexpr int kMaxAttempts = 5;  // of a request; without a pause, as in containerd
 constexpr Duration kResponseTimeout = 60s;
 constexpr std::string_view kManifestTypes =
@@ -30,8 +31,11 @@ std::string basic_authorization(const RegistryAuth& auth) {
   return "Basic " + base64_encode(auth.username + ":" + auth.password);
 }
 
-bool is_redirect(int status) {
-  return status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
+// A blob, and a manifest that is requested by its digest, are verified. Nothing verifies a tag.
+PlainHttp plain_http_for(std::string_view path) {
+  const bool is_verified =
+      path.starts_with("blobs/") || !sha256_digest_hex(path.substr(path.find('/') + 1)).empty();
+  return is_verified ? PlainHttp::follow : PlainHttp::refuse;
 }
 
 // The message of a registry's error document.
@@ -55,35 +59,12 @@ std::optional<Challenge> best_challenge(const http::Headers& headers) {
   return best;
 }
 
-// Returns the URL that a response to `url` redirects to.
-Result<std::string> redirect_target(const std::string& url, const http::Headers& headers,
-                                    int hops) {
-  std::string to(headers.get("Location"));
-  if (hops == kMaxRedirects || to.empty()) return unavailable(url + ": too many redirects");
-  SKIFF_TRY(const http::Url from, http::Url::parse(url));
-  to = http::resolve_location(from, std::move(to));
-  SKIFF_TRY(const http::Url target, http::Url::parse(to));
-  if (from.tls && !target.tls) {
-    return unavailable(url + " redirects from HTTPS to plain HTTP: refused");
-  }
-  return to;
-}
-
-// Follows redirects. Credentials stay with the origin that the registry named.
+// A forged token can only fail, so plain HTTP is safe where no credentials go.
 Task<Result<http::ClientResponse>> request_token(http::Client* http, http::ClientRequest request) {
   request.timeout = kResponseTimeout;
   request.max_body = 1U << 20U;
   http::allow_proxy(request);
-  for (int hops = 0;; ++hops) {
-    auto response = co_await http->request(request);
-    if (!response || !is_redirect(response->status)) co_return response;
-    SKIFF_CO_TRY(std::string to, redirect_target(request.url, response->headers, hops));
-    if (!http::same_origin(to, request.url)) {
-      if (!request.body.empty()) co_return response;
-      request.headers.erase("Authorization");
-    }
-    request.url = std::move(to);
-  }
+  return http::request_with_redirects(http, std::move(request), {.plain_http = PlainHttp::follow});
 }
 
 using TokenScopes = std::set<std::string>;
@@ -126,9 +107,11 @@ http::ClientRequest oauth_token_request(const Challenge& challenge, const TokenS
 }
 
 // How token services that know only the GET answer the POST.
-bool refuses_oauth(int status) {
+bool refuses_oauth(const Result<http::ClientResponse>& response) {
+  if (!response) return response.error().reason == http::kRedirectRefused;
+  const int status = response->status;
   return status == 400 || status == 401 || status == 404 || status == 405 || status == 501 ||
-         is_redirect(status);
+         http::is_redirect(status);
 }
 
 }  // namespace
@@ -315,9 +298,11 @@ Task<Result<Repository::Response>> Repository::request(http::Method method, std:
     headers.add("Accept", accept);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
     const std::string sent = authorization_;
+    if (!sent.empty()) headers.add("Authorization", sent);
     const std::size_t sent_index = auth_index_;
     const bool was_accepted = !sent.empty() && sent == accepted_;
-    SKIFF_CO_TRY(auto response, co_await follow(method, url, std::move(headers)));
+    SKIFF_CO_TRY(auto response,
+                 co_await follow(method, url, std::move(headers), plain_http_for(path)));
     // A challenge names where credentials are sent, so only the registry's own is answered here.
     if (response.stream->status() != 401 || !http::same_origin(response.url, base_)) {
       if (sent == authorization_) accepted_ = sent;
@@ -346,23 +331,26 @@ Task<Result<Repository::Response>> Repository::request(http::Method method, std:
 Task<Result<Repository::Response>> Repository::send_authorized(http::Method method, std::string url,
                                                                http::Headers headers) {
   const bool is_registry = http::same_origin(url, base_);
-  if (is_registry && !authorization_.empty()) headers.add("Authorization", authorization_);
+  if (is_registry && !authorization_.empty()) headers.set("Authorization", authorization_);
   auto response = co_await send(method, url, headers);
   if (is_registry || !response || response->stream->status() != 401) co_return std::move(response);
   const auto challenge = best_challenge(response->stream->headers());
   if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
   SKIFF_CO_TRY(auto token, co_await fetch_token(*challenge, anonymous));
-  headers.add("Authorization", "Bearer " + token);
+  headers.set("Authorization", "Bearer " + token);
   co_return co_await send(method, url, std::move(headers));
 }
 
 Task<Result<Repository::Response>> Repository::follow(http::Method method, std::string url,
-                                                      http::Headers headers) {
-  for (int hops = 0;; ++hops) {
-    auto response = co_await send_authorized(method, url, headers);
-    if (!response || !is_redirect(response->stream->status())) co_return std::move(response);
-    SKIFF_CO_TRY(url, redirect_target(url, response->stream->headers(), hops));
+                                                      http::Headers headers, PlainHttp plain_http) {
+  http::ClientRequest request{
+      .method = method, .url = std::move(url), .headers = std::move(headers)};
+  for (http::RedirectChain chain({.plain_http = plain_http});;) {
+    SKIFF_CO_TRY(Response response, co_await send_authorized(method, request.url, request.headers));
+    SKIFF_CO_TRY(const bool redirected,
+                 chain.follow(response.stream->status(), response.stream->headers(), request));
+    if (!redirected) co_return response;
   }
 }
 
@@ -394,8 +382,9 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   const auto url = http::Url::parse(realm);
   if (!url) co_return annotate(url.error(), "failed to authorize");
   if (auth && !url->tls && base_.starts_with("https://")) {
-    co_return Error{Code::unauthorized,
-                    "failed to authorize: refusing to send credentials over plain HTTP"};
+    if (const Result<void> allowed = http::allow_plain_http(*url); !allowed) {
+      co_return Error{Code::unauthorized, "failed to authorize: " + allowed.error().message};
+    }
   }
   TokenScopes scopes;
   for (const std::string_view scope : split_nonempty(challenge.get("scope"), " ")) {
@@ -408,7 +397,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   http::ClientRequest request = basic_token_request(challenge, scopes, auth);
   if (is_post) request = oauth_token_request(challenge, scopes, *auth);
   auto response = co_await request_token(&http_, std::move(request));
-  if (is_post && response && refuses_oauth(response->status) && !auth->password.empty()) {
+  if (is_post && refuses_oauth(response) && !auth->password.empty()) {
     is_post = false;
     response = co_await request_token(&http_, basic_token_request(challenge, scopes, auth));
   }
@@ -544,8 +533,8 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Cl
   Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
   http::Headers headers;
   if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-  SKIFF_CO_TRY(auto response,
-               co_await anonymous.follow(http::Method::get, std::move(url), std::move(headers)));
+  SKIFF_CO_TRY(auto response, co_await anonymous.follow(http::Method::get, std::move(url),
+                                                        std::move(headers), PlainHttp::follow));
   const int status = response.stream->status();
   if (status == 200 || status == 206 || status == 416) co_return std::move(response.stream);
   // Without the body, which could show a pod's author a response from the node's network.

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "skiff/lib/http/client.hpp"
+#include "skiff/lib/http/redirect.hpp"
 #include "skiff/node/runtime/images.hpp"
 
 namespace skiff::runtime {
@@ -83,9 +84,10 @@ class Repository {
   // Sends a request with the current authorization, answers challenges and follows redirects.
   Task<Result<Response>> request(http::Method method, std::string path, std::string accept,
                                  std::uint64_t offset);
-  Task<Result<Response>> follow(http::Method method, std::string url, http::Headers headers);
-  // The registry's authorization goes to the registry's origin only. Any other origin that asks
-  // for a token gets an anonymous one from its own token service.
+  Task<Result<Response>> follow(http::Method method, std::string url, http::Headers headers,
+                                http::RedirectRules::PlainHttp plain_http);
+  // The registry's authorization goes only where RedirectChain allows it. Any other origin that
+  // asks for a token gets an anonymous one from its own token service.
   Task<Result<Response>> send_authorized(http::Method method, std::string url,
                                          http::Headers headers);
   Task<Result<Response>> send(http::Method method, std::string url, http::Headers headers);
