@@ -11,6 +11,7 @@
 #include "host_root.hpp"
 #include "probation.hpp"
 #include "restart_guard.hpp"
+#include "service_environment.hpp"
 #include "service_manager.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -230,7 +231,7 @@ Result<void> write_settings(const Installation& requested) {
     SKIFF_CHECK(write_config(kControlPlaneConfig, requested.control_plane_flags));
     SKIFF_CHECK(write_admin_kubeconfig(requested.control_plane->node));
   }
-  SKIFF_CHECK(daemon::save_proxy_environment(kEnvironmentFile));
+  SKIFF_CHECK(save_service_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
     if (!cmdutil::path_exists(file.name)) install_record().forget(file);
   }
