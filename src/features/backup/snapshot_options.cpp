@@ -11,13 +11,13 @@ void add_s3_flags(cmdutil::Flags& f, s3::Settings& s) {
         "S3 endpoint, such as https://minio.example:9000 (default: Amazon S3)");
   f.add("s3-endpoint-ca", &s.ca_file, "FILE",
         "CA bundle that verifies the S3 endpoint (default: system CAs)");
-  f.add("s3-region", &s.region, "NAME", "S3 region (default us-east-1)");
+  f.add("s3-region", &s.region, "NAME", "S3 region (default: the one that the bucket names)");
   f.add("s3-bucket-lookup", &s.lookup, "KIND",
         "S3 addressing style: dns (BUCKET.ENDPOINT), path (ENDPOINT/BUCKET) or auto (default: dns "
         "for Amazon S3, otherwise path)");
   f.add("s3-credentials", &s.credentials_file, "FILE",
         "S3 credentials file in AWS format (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-        "then ~/.aws/credentials)");
+        "then ~/.aws/credentials, then a role)");
 }
 
 void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {

@@ -5,6 +5,7 @@
 
 #include "openssl.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/lib/pki/md5.hpp"
 
 namespace skiff::pki {
 namespace {
@@ -30,7 +31,6 @@ std::string message_digest(const EVP_MD* algorithm, std::string_view bytes) {
 std::string apr1_hash(const std::string& password, std::string_view setting) {
   setting.remove_prefix(kApr1.size());
   const std::string salt(next_token(setting, '$').substr(0, 8));
-  const auto md5 = [](const std::string& bytes) { return message_digest(EVP_md5(), bytes); };
   const std::string alternate = md5(password + salt + password);
   std::string input = password + std::string(kApr1) + salt;
   for (std::size_t i = 0; i < password.size(); ++i) input += alternate[i % alternate.size()];
@@ -72,6 +72,11 @@ std::string hash_with_setting(const std::string& password, std::string_view hash
 }
 
 }  // namespace
+
+std::string md5(std::string_view bytes) {
+  init_openssl();
+  return message_digest(EVP_md5(), bytes);
+}
 
 Result<void> check_password_hash(std::string_view hash) {
   for (const std::string_view prefix : {kApr1, kSha, kSaltedSha, kPlain, std::string_view("$1$")}) {

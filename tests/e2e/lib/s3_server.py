@@ -1,4 +1,5 @@
-"""An in-memory S3 server over TLS that verifies AWS Signature Version 4 and checksums."""
+"""An in-memory S3 server over TLS that verifies AWS Signature Version 4 and checksums, as for a bucket with Object Lock."""
+import base64
 import hashlib
 import hmac
 import http.server
@@ -58,19 +59,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
             r"SignedHeaders=([^,]+), ?Signature=([0-9a-f]{64})",
             self.headers.get("Authorization", ""),
         )
-        if not match or match[1] != KEY_ID or match[2] != REGION:
+        store = self.server.store
+        if not match or match[2] != store.region:
             return False
+        if store.tokens.get(match[1], "") != self.headers["x-amz-security-token"]:
+            return False
+        store.signers.append(match[1])
         signed = match[3].split(";")
         payload_hash = self.headers["x-amz-content-sha256"]
         path, _, query = self.path.partition("?")
-        wanted = signature(
-            self.command, path, query, self.headers, signed, payload_hash, self.headers["x-amz-date"], REGION, SECRET
-        )
+        date = self.headers["x-amz-date"]
+        wanted = signature(self.command, path, query, self.headers, signed, payload_hash, date, store.region, SECRET)
         return "host" in signed and match[4] == wanted and hashlib.sha256(body).hexdigest() == payload_hash
 
     def serve(self):
         store = self.server.store
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        if f"/{store.region}/" not in self.headers.get("Authorization", ""):
+            return self.respond(301, **{"x-amz-bucket-region": store.region})
         if not self.is_signed(body):
             return self.refuse(403, "SignatureDoesNotMatch")
         if store.refuses:
@@ -78,6 +84,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         url = urllib.parse.urlsplit(self.path)
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         bucket, _, key = urllib.parse.unquote(url.path).lstrip("/").partition("/")
+        if bucket in store.redirects:
+            return self.respond(307, Location=store.redirects[bucket] + self.path.removeprefix("/" + bucket))
         if bucket != store.bucket:
             return self.refuse(404, "NoSuchBucket")
         return getattr(self, "on_" + self.command.lower())(store, key, query, body)
@@ -96,6 +104,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         return self.respond(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{found}</ListBucketResult>")
 
     def on_put(self, store, key, query, body):
+        if self.headers["Content-MD5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
+            return self.refuse(400, "InvalidDigest")
         if "uploadId" in query:
             store.parts.setdefault(query["uploadId"], {})[int(query["partNumber"])] = body
         else:
@@ -122,6 +132,8 @@ class S3:
 
     def __init__(self, directory, port, bucket="backups", ip="127.0.0.1"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False
+        self.region, self.redirects = REGION, {}  # the URLs that other buckets have moved to
+        self.tokens, self.signers = {KEY_ID: None}, []  # session tokens by key ID; the key IDs of all requests
         self.certificate, self.credentials = f"{directory}/s3.crt", f"{directory}/s3.keys"
         self.flags = [
             "--s3-endpoint",

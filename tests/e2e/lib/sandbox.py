@@ -152,6 +152,10 @@ def _set_up(scratch, host_disk):
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # on a terminal, commands that delete data would ask
     for key in _proxies:
         del os.environ[key]
+    # No test uses the AWS credentials of the user, or asks for those of the machine.
+    for key in [key for key in os.environ if key.startswith("AWS_")]:
+        del os.environ[key]
+    os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_SHARED_CREDENTIALS_FILE=os.devnull)
     tempfile.tempdir = str(scratch)
     os.environ["SKIFF_E2E_SANDBOX"] = name
     # kubectl caches discovery by the server's address, and collects garbage several times while it starts.

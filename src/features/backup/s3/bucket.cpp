@@ -16,8 +16,11 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/http/connect_limits.hpp"
 #include "skiff/lib/http/proxy.hpp"
+#include "skiff/lib/http/redirect.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/lib/pki/md5.hpp"
 
 namespace skiff::s3 {
 namespace {
@@ -104,40 +107,124 @@ Code code_of(int status) {
   return status / 100 == 5 || status == 429 ? Code::unavailable : Code::bad_request;
 }
 
+// The region that an error response names for the bucket, or "".
+std::string region_of(const http::ClientResponse& response) {
+  const std::string_view named = response.headers.get("x-amz-bucket-region");
+  if (!named.empty()) return std::string(named);
+  const Result<std::string> element = required_element(response.body, "Error/Region");
+  return element ? *element : "";
+}
+
+// Replaces the headers of `request` with signed ones.
+Result<void> sign_request(http::ClientRequest& request, const Payload& payload,
+                          const Credentials& credentials, const std::string& region, WallTime now) {
+  SKIFF_TRY(const http::Url url, http::Url::parse(request.url));
+  std::string_view query = url.target;
+  SigningInput signing;
+  signing.method = http::name_of(request.method);
+  signing.host = url.authority();
+  signing.path = next_token(query, '?');
+  SKIFF_TRY(signing.query, http::Query::parse(query));
+  if (signing.query.has("X-Amz-Signature")) return {};  // a redirect to a signed URL
+  signing.extra = request.headers;
+  signing.body_hash = payload.sha256;
+  request.headers = sign(signing, credentials, region, now);
+  return {};
+}
+
 }  // namespace
+
+Payload::Payload(std::string content)
+    : bytes(std::move(content)),
+      sha256(pki::sha256_hex(bytes)),
+      md5(base64_encode(pki::md5(bytes))) {}
 
 Bucket::Bucket(Env env, std::string name, Settings settings)
     : env_(env),
       name_(std::move(name)),
       settings_(std::move(settings)),
-      client_(env, {.tls = {.ca_pem = settings_.ca_pem}}) {}
+      client_(env, {.tls = {.ca_pem = settings_.ca_pem}, .connect_timeout = http::kLimitEachStep}),
+      role_(env, settings_) {}
 
-// Each attempt is signed again, because signatures expire within minutes.
-Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
-  SKIFF_CO_TRY(const Credentials credentials, co_await env_.blocking->run(settings_.credentials));
-  SKIFF_CO_TRY(http::Url url, http::Url::parse(settings_.endpoint));
-  SigningInput signing;
-  signing.path = "/" + http::percent_encode(call.key, "/");
+// The files are read for each request, so that credentials can be rotated.
+Task<Result<Credentials>> Bucket::credentials() {
+  const auto find = [this] {
+    return find_credentials(settings_.credentials_file, settings_.environment);
+  };
+  SKIFF_CO_TRY(const std::optional<Credentials> found, co_await env_.blocking->run(find));
+  if (found) co_return *found;
+  co_return co_await role_.credentials();
+}
+
+// Returns the request without its signature and body.
+Result<http::ClientRequest> Bucket::prepare(const Call& call) const {
+  SKIFF_TRY(http::Url url, http::Url::parse(settings_.endpoint));
+  std::string path = "/" + http::percent_encode(call.key, "/");
   if (settings_.addressing_style(name_) == AddressingStyle::dns) {
     url.host = name_ + "." + url.host;
   } else {
-    signing.path = "/" + name_ + (call.key.empty() ? "" : signing.path);
+    path = "/" + name_ + (call.key.empty() ? "" : path);
   }
-  signing.method = http::name_of(call.method);
-  signing.host = url.authority();
-  signing.query = call.query;
-  signing.extra = call.headers;
-  signing.body_hash = call.body_hash.empty() ? pki::sha256_hex(call.body) : call.body_hash;
-  http::ClientRequest request;
-  request.headers = sign(signing, credentials, settings_.region, env_.clock->wall());
-  request.method = call.method;
-  request.url = (url.tls ? "https://" : "http://") + signing.host + signing.path;
+  http::ClientRequest request{
+      .method = call.method, .headers = call.headers, .timeout = kRequestTimeout};
+  request.url = (url.tls ? "https://" : "http://") + url.authority() + path;
   if (!call.query.empty()) request.url += "?" + canonical_query(call.query);
-  request.body = std::move(call.body);
-  request.timeout = kRequestTimeout;
-  request.max_body = kMaxResponseBytes;
-  http::allow_proxy(request);
-  co_return request;
+  // A bucket with Object Lock requires a checksum. Unlike newer ones, all servers know this one.
+  if (call.method == http::Method::put) request.headers.add("Content-MD5", call.payload.md5);
+  return request;
+}
+
+// As the AWS SDK for Go, follows only 307 and 308. Each request is signed again, because signatures
+// cover the URL and expire within minutes.
+Task<Result<Bucket::Reply>> Bucket::send(const Call* call) {
+  SKIFF_CO_TRY(const Credentials keys, co_await credentials());
+  SKIFF_CO_TRY(http::ClientRequest next, prepare(*call));
+  for (http::RedirectChain chain;;) {
+    http::ClientRequest request = next;
+    if (chain.keeps_credentials()) {
+      SKIFF_CO_CHECK(
+          sign_request(request, call->payload, keys, settings_.region, env_.clock->wall()));
+    }
+    request.body = call->payload.bytes;
+    http::allow_proxy(request);
+    auto stream = co_await client_.stream(std::move(request));
+    if (!stream) {
+      Error error = stream.error();
+      if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
+      co_return annotate(error, ObjectUrl{name_, call->key}.to_string());
+    }
+    http::ClientResponse response{(*stream)->status(), (*stream)->headers()};
+    if (response.status / 100 == 2) co_return Reply{std::move(response), std::move(*stream)};
+    if (response.status == 307 || response.status == 308) {
+      const Result<bool> redirected = chain.follow(response.status, response.headers, next);
+      if (!redirected) co_return bad_request(redirected.error().message);  // a retry cannot help
+      if (*redirected) continue;
+    }
+    const Result<std::string> body = co_await with_timeout(*env_.clock, kIdleTimeout, "reading",
+                                                           (*stream)->read_all(kMaxResponseBytes));
+    if (body) response.body = *body;
+    co_return Reply{std::move(response), nullptr};
+  }
+}
+
+Task<Result<Bucket::Reply>> Bucket::send_to_region(const Call* call) {
+  SKIFF_CO_TRY(Reply reply, co_await send(call));
+  if (reply.stream) co_return reply;
+  // The role's credentials may have been revoked, or have expired by the server's clock.
+  if (reply.response.status == 400 || reply.response.status == 403) role_.forget();
+  if (!settings_.adopt_region(region_of(reply.response))) co_return reply;
+  co_return co_await send(call);
+}
+
+Task<Result<http::ClientResponse>> Bucket::attempt_call(const Call* call) {
+  SKIFF_CO_TRY(Reply reply, co_await send_to_region(call));
+  if (reply.stream) {
+    auto body = co_await with_timeout(*env_.clock, kRequestTimeout, "reading",
+                                      reply.stream->read_all(kMaxResponseBytes));
+    if (!body) co_return annotate(body.error(), ObjectUrl{name_, call->key}.to_string());
+    reply.response.body = std::move(*body);
+  }
+  co_return std::move(reply.response);
 }
 
 // False after the last attempt; else returns when it is time for the next.
@@ -153,15 +240,11 @@ Task<bool> Bucket::wait_before_retry(int attempt) {
 Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
   const ObjectUrl object_url{name_, call.key};
   for (int attempt = 0;; ++attempt) {
-    SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(call));
-    Result<http::ClientResponse> response = co_await client_.request(std::move(request));
+    Result<http::ClientResponse> response = co_await attempt_call(&call);
     if (response && response->status / 100 == 2) co_return response;
     if (is_transient(response) && co_await wait_before_retry(attempt)) continue;
-    if (response)
-      co_return error_from_response(response->status, response->body, object_url.to_string());
-    Error error = annotate(response.error(), object_url.to_string());
-    if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
-    co_return error;
+    if (!response) co_return response;
+    co_return error_from_response(response->status, response->body, object_url.to_string());
   }
 }
 
@@ -191,11 +274,6 @@ Task<Result<void>> Bucket::remove(std::string key) {
 
 namespace {
 
-struct Part {
-  std::string bytes;
-  std::string hash;
-};
-
 // Opens a private file for writing after its first `from` bytes. Blocks.
 Result<void> resume_download(UniqueFd& fd, const std::string& path, std::uint64_t from) {
   if (from == 0) ::unlink(path.c_str());  // it may have a different mode
@@ -206,16 +284,14 @@ Result<void> resume_download(UniqueFd& fd, const std::string& path, std::uint64_
 }
 
 // Runs off the event loop, because reading and hashing take tens of milliseconds.
-Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
-  return env.blocking->run([file, from, size]() -> Result<Part> {
+Task<Result<Payload>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
+  return env.blocking->run([file, from, size]() -> Result<Payload> {
     const UniqueFd in(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
     if (!in) return errno_error(errno, "failed to read " + file);
-    Part out;
-    SKIFF_TRY(out.bytes, files::read_at(in.get(), from, static_cast<std::size_t>(size), file));
-    if (out.bytes.size() < size)
-      return Error{Code::conflict, file + " was truncated while being read"};
-    out.hash = pki::sha256_hex(out.bytes);
-    return out;
+    SKIFF_TRY(std::string bytes,
+              files::read_at(in.get(), from, static_cast<std::size_t>(size), file));
+    if (bytes.size() < size) return Error{Code::conflict, file + " was truncated while being read"};
+    return Payload(std::move(bytes));
   });
 }
 
@@ -226,8 +302,8 @@ Task<Result<void>> Bucket::put(std::string key, std::string file) {
   const std::uint64_t size = std::filesystem::file_size(file, ec);
   if (ec) co_return errno_error(ec.value(), "failed to read " + file);
   if (size > kMinPartBytes) co_return co_await put_parts(std::move(key), std::move(file), size);
-  SKIFF_CO_TRY(Part part, co_await read_part(env_, file, 0, size));
-  Call call{http::Method::put, std::move(key), {}, std::move(part.bytes), std::move(part.hash)};
+  SKIFF_CO_TRY(Payload part, co_await read_part(env_, file, 0, size));
+  Call call{http::Method::put, std::move(key), {}, std::move(part)};
   SKIFF_CO_CHECK(co_await perform(std::move(call)));
   co_return Result<void>();
 }
@@ -245,7 +321,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   if (list) {
     Call complete = end;
     complete.method = http::Method::post;
-    complete.body = std::move(*list);
+    complete.payload = Payload(std::move(*list));
     const auto done = co_await perform(std::move(complete));
     // S3 can return status 200 with an error in the body.
     const bool completed =
@@ -271,8 +347,8 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
   std::string list = "<CompleteMultipartUpload>";
   std::uint64_t number = 1;
   for (std::uint64_t from = 0; from < size; from += step, ++number) {
-    SKIFF_CO_TRY(Part part, co_await read_part(env_, file, from, std::min(step, size - from)));
-    Call call{http::Method::put, key, {}, std::move(part.bytes), std::move(part.hash)};
+    SKIFF_CO_TRY(Payload part, co_await read_part(env_, file, from, std::min(step, size - from)));
+    Call call{http::Method::put, key, {}, std::move(part)};
     call.query.add("partNumber", fmt::to_string(number));
     call.query.add("uploadId", upload_id);
     SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
@@ -307,22 +383,21 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
 Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
   Call call{.key = key};
   if (*received > 0) call.headers.add("Range", fmt::format("bytes={}-", *received));
-  SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(call)));
-  const auto stream = co_await client_.stream(std::move(request));
-  if (!stream && is_transient(stream.error())) co_return false;
-  if (!stream) co_return stream.error();
-  const int status = (*stream)->status();
+  const Result<Reply> reply = co_await send_to_region(&call);
+  if (!reply && is_transient(reply.error())) co_return false;
+  if (!reply) co_return reply.error();
+  const http::ClientResponse& response = reply->response;
+  const int status = response.status;
   if (status != 200 && status != 206) {
-    const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
-    if (is_transient(http::ClientResponse{.status = status})) co_return false;
-    co_return error_from_response(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
+    if (is_transient(response)) co_return false;
+    co_return error_from_response(status, response.body, ObjectUrl{name_, key}.to_string());
   }
   const std::string desired_range = fmt::format("bytes {}-", *received);
   if (status == 200) *received = 0;  // the server ignored the Range header
-  if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(desired_range)) {
+  if (status == 206 && !response.headers.get("Content-Range").starts_with(desired_range)) {
     co_return Error{Code::invalid, "the server returned a different byte range than requested"};
   }
-  co_return co_await store(stream->get(), std::move(file), received);
+  co_return co_await store(reply->stream.get(), std::move(file), received);
 }
 
 Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
@@ -362,6 +437,7 @@ Error error_from_response(int status, const std::string& body, const std::string
   std::string message;
   std::string region;
   const XmlVisitor each = [&](std::string_view path, const std::string& text) {
+    if (path.starts_with("ErrorResponse/")) path.remove_prefix(path.find('/') + 1);  // from STS
     if (path == "Error/Code") code = sanitize(text);
     if (path == "Error/Message") message = sanitize(text);
     if (path == "Error/Region") region = sanitize(text);

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "s3/roles.hpp"
 #include "s3/settings.hpp"
 #include "skiff/lib/http/client.hpp"
 
@@ -14,6 +15,14 @@ namespace skiff::s3 {
 struct Object {
   std::string key;
   std::uint64_t size = 0;
+};
+
+// The body of a request, and its digests.
+struct Payload {
+  explicit Payload(std::string content = "");  // takes tens of milliseconds for a part
+  std::string bytes;
+  std::string sha256;  // in hex
+  std::string md5;     // in base64
 };
 
 // Use only on the event loop; must outlive its calls. Connection failures and retryable responses
@@ -39,11 +48,18 @@ class Bucket {
     http::Method method = http::Method::get;
     std::string key;
     http::Query query;
-    std::string body;
-    std::string body_hash;  // SHA-256 in hex; "": computed from `body`
+    Payload payload{};
     http::Headers headers;
   };
-  Task<Result<http::ClientRequest>> prepare(Call call);
+  struct Reply {
+    http::ClientResponse response;                 // with the body only if it is an error
+    std::unique_ptr<http::ResponseStream> stream;  // the unread body of a success
+  };
+  Task<Result<Credentials>> credentials();
+  Result<http::ClientRequest> prepare(const Call& call) const;
+  Task<Result<Reply>> send(const Call* call);
+  Task<Result<Reply>> send_to_region(const Call* call);
+  Task<Result<http::ClientResponse>> attempt_call(const Call* call);
   Task<Result<http::ClientResponse>> perform(Call call);
   Task<bool> wait_before_retry(int attempt);
   Task<Result<void>> put_parts(std::string key, std::string file, std::uint64_t size);
@@ -56,6 +72,7 @@ class Bucket {
   std::string name_;
   Settings settings_;
   http::Client client_;
+  Role role_;
 };
 
 // Returns true if the failure is transient.

@@ -1,6 +1,9 @@
 // Resolves S3 endpoints and credentials.
 #include "s3/settings.hpp"
 
+#include <fmt/format.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdlib>
 
@@ -25,27 +28,51 @@ std::string first_of(const Environment& environment, std::initializer_list<const
   return "";
 }
 
-constexpr std::string_view kCredentialsHint =
-    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials FILE with "
-    "aws_access_key_id and aws_secret_access_key in the [default] profile";
+bool is_region_name(std::string_view text) {
+  return !text.empty() &&
+         text.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_") == std::string::npos;
+}
+
+std::string amazon_endpoint(std::string_view service, const std::string& region) {
+  return fmt::format("https://{}.{}{}{}", service, region, kAmazon,
+                     region.starts_with("cn-") ? ".cn" : "");
+}
+
+std::string endpoint_variable(std::string_view service, const Environment& environment) {
+  const std::string own = "AWS_ENDPOINT_URL_" + upper(service);
+  return first_of(environment, {own.c_str(), "AWS_ENDPOINT_URL"});
+}
+
+// A system service has no HOME.
+std::string default_credentials_file(const Environment& environment) {
+  std::string home = environment("HOME");
+  if (const auto user = home.empty() ? cmdutil::user_by_id(::geteuid()) : std::nullopt) {
+    home = user->home;
+  }
+  return home + "/.aws/credentials";
+}
 
 }  // namespace
 
 Environment process_environment() { return cmdutil::getenv_or_empty; }
 
-Result<void> Settings::complete(const Environment& environment) {
+std::string service_endpoint(std::string_view service, const std::string& region,
+                             const Environment& environment) {
+  const std::string chosen = endpoint_variable(service, environment);
+  return chosen.empty() ? amazon_endpoint(service, region) : chosen;
+}
+
+Result<void> Settings::complete(const Environment& variables) {
+  environment = variables;
   if (region.empty()) region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
-  if (region.empty()) region = "us-east-1";
-  if (region.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_") != std::string::npos) {
+  is_default_region = region.empty();
+  if (is_default_region) region = "us-east-1";
+  if (!is_region_name(region)) {
     return bad_request("--s3-region " + region + ": expected a name such as eu-central-1");
   }
-  if (endpoint.empty()) {
-    endpoint = first_of(environment, {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
-  }
-  if (endpoint.empty()) {
-    endpoint = "https://s3." + region + std::string(kAmazon);
-    if (region.starts_with("cn-")) endpoint += ".cn";
-  }
+  if (endpoint.empty()) endpoint = endpoint_variable("s3", environment);
+  is_default_endpoint = endpoint.empty();
+  if (is_default_endpoint) endpoint = amazon_endpoint("s3", region);
   if (endpoint.find("://") == std::string::npos) endpoint = "https://" + endpoint;
   while (endpoint.ends_with('/')) endpoint.pop_back();
   SKIFF_TRY(const auto url, annotate(http::Url::parse(endpoint), "--s3-endpoint"));
@@ -58,12 +85,14 @@ Result<void> Settings::complete(const Environment& environment) {
   if (!ca_file.empty()) {
     SKIFF_TRY(ca_pem, files::read(ca_file));
   }
-  if (!credentials) {
-    credentials = [file = credentials_file, environment] {
-      return find_credentials(file, environment);
-    };
-  }
   return {};
+}
+
+bool Settings::adopt_region(const std::string& named) {
+  if (!is_default_region || named == region || !is_region_name(named)) return false;
+  region = named;
+  if (is_default_endpoint) endpoint = amazon_endpoint("s3", region);
+  return true;
 }
 
 AddressingStyle Settings::addressing_style(std::string_view bucket) const {
@@ -94,29 +123,33 @@ Result<Credentials> parse_credentials(std::string_view text, std::string_view pr
     if (name == "aws_session_token") out.session_token = value;
   }
   if (!out.key_id.empty() && !out.secret.empty()) return out;
-  return Error{Code::unauthorized,
+  return Error{out.key_id.empty() && out.secret.empty() ? Code::not_found : Code::unauthorized,
                "aws_access_key_id or aws_secret_access_key is missing in profile [" +
                    std::string(profile) + "]"};
 }
 
-Result<Credentials> find_credentials(const std::string& file, const Environment& environment) {
+Result<std::optional<Credentials>> find_credentials(const std::string& file,
+                                                    const Environment& environment) {
   std::string path = file;
   if (path.empty()) {
-    Credentials given{environment("AWS_ACCESS_KEY_ID"), environment("AWS_SECRET_ACCESS_KEY"),
-                      environment("AWS_SESSION_TOKEN")};
-    if (!given.key_id.empty() && !given.secret.empty()) return given;
+    const Credentials given{first_of(environment, {"AWS_ACCESS_KEY_ID", "AWS_ACCESS_KEY"}),
+                            first_of(environment, {"AWS_SECRET_ACCESS_KEY", "AWS_SECRET_KEY"}),
+                            environment("AWS_SESSION_TOKEN")};
+    if (!given.key_id.empty() && !given.secret.empty()) return std::optional(given);
     path = environment("AWS_SHARED_CREDENTIALS_FILE");
   }
-  if (path.empty()) path = environment("HOME") + "/.aws/credentials";
+  if (path.empty()) path = default_credentials_file(environment);
+  const std::string profile = first_of(environment, {"AWS_PROFILE", "AWS_DEFAULT_PROFILE"});
   const auto text = api::read_text_file(path);
-  if (!text && text.error().code == Code::not_found && file.empty()) {
-    return Error{Code::unauthorized,
-                 "there are no credentials for S3: " + std::string(kCredentialsHint)};
-  }
-  if (!text) return annotate(text.error(), "credentials for S3");
-  std::string profile = environment("AWS_PROFILE");
-  if (profile.empty()) profile = "default";
-  return annotate(parse_credentials(*text, profile), path);
+  const Result<Credentials> found =
+      text ? annotate(parse_credentials(*text, profile.empty() ? "default" : profile), path)
+           : annotate(text.error(), "credentials for S3");
+  if (found) return std::optional(*found);
+  // A hardened service may not look into home directories.
+  const bool absent =
+      found.error().code == Code::not_found || found.error().code == Code::forbidden;
+  if (absent && file.empty() && profile.empty()) return std::optional<Credentials>();
+  return Error{Code::unauthorized, found.error().message};
 }
 
 Result<ObjectUrl> ObjectUrl::parse(std::string_view text) {

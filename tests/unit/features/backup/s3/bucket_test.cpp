@@ -148,8 +148,12 @@ class Fixture {
     REQUIRE(server->listen().has_value());
     Settings settings;
     settings.endpoint = "http://127.0.0.1:" + std::to_string(server->port());
-    settings.credentials = [] { return Credentials{"id", "secret", ""}; };
-    REQUIRE(settings.complete([](const char*) { return std::string(); }).has_value());
+    settings.region = "us-east-1";
+    const auto variables = [](std::string_view name) -> std::string {
+      if (name == "AWS_EC2_METADATA_DISABLED") return "true";
+      return name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" ? "key" : "";
+    };
+    REQUIRE(settings.complete(variables).has_value());
     bucket = std::make_unique<Bucket>(env, "bucket", std::move(settings));
   }
   ~Fixture() {

@@ -2,6 +2,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <map>
 
+#include "s3/roles.hpp"
 #include "s3/sign.hpp"
 #include "s3/xml.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -110,9 +111,39 @@ TEST_CASE("credentials come from where AWS's tools look") {
   CHECK_FALSE(parse_credentials(kFile, "other").has_value());
   const auto given = find_credentials(
       "", environment({{"AWS_ACCESS_KEY_ID", "G"}, {"AWS_SECRET_ACCESS_KEY", "H"}}));
-  CHECK(given->key_id == "G");
+  CHECK(given->value().key_id == "G");
   const auto none = find_credentials("", environment({{"HOME", "/nowhere"}}));
-  CHECK(none.error().message.find("AWS_ACCESS_KEY_ID") != std::string::npos);
+  CHECK_FALSE(none.value().has_value());
+  // A role would be another identity than the one that the user has named.
+  CHECK(find_credentials("/nowhere", environment({})).has_error());
+  CHECK(
+      find_credentials("", environment({{"HOME", "/nowhere"}, {"AWS_PROFILE", "p"}})).has_error());
+}
+
+TEST_CASE("a container's credentials come over HTTPS, or from this host") {
+  const auto full = [](const char* url) {
+    return container_credentials_url(environment({{"AWS_CONTAINER_CREDENTIALS_FULL_URI", url}}));
+  };
+  for (const char* url : {"https://example.test/a", "http://localhost:1/a", "http://[::1]/a",
+                          "http://169.254.170.23/a", "http://[fd00:ec2::23]/a"}) {
+    CHECK(full(url).value() == url);
+  }
+  for (const char* url : {"http://example.test/a", "http://192.0.2.1/a", "ftp://localhost"}) {
+    CHECK(full(url).has_error());
+  }
+  CHECK_FALSE(full("").value().has_value());
+  const auto relative = environment({{"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/a"}});
+  CHECK(container_credentials_url(relative).value() == "http://169.254.170.2/v2/a");
+}
+
+TEST_CASE("the bucket's region replaces only a default") {
+  Settings assumed, chosen;
+  REQUIRE(assumed.complete(environment({})).has_value());
+  CHECK_FALSE(assumed.adopt_region("evil.example/"));
+  CHECK(assumed.adopt_region("eu-west-3"));
+  CHECK(assumed.endpoint == "https://s3.eu-west-3.amazonaws.com");
+  REQUIRE(chosen.complete(environment({{"AWS_REGION", "us-east-1"}})).has_value());
+  CHECK_FALSE(chosen.adopt_region("eu-west-3"));
 }
 
 TEST_CASE("S3 settings are defaulted and validated") {
