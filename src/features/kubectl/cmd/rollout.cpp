@@ -1,5 +1,7 @@
 // kubectl rollout.
 
+#include "skiff/features/kubectl/rollout.hpp"
+
 #include "describe/description.hpp"
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -142,11 +144,11 @@ Task<Result<void>> rollout_status(Session* s, Target target) {
 // The ReplicaSets of a Deployment, or the ControllerRevisions of another workload, by revision.
 using Revisions = std::map<std::int64_t, ObjectPtr>;
 
-Task<Result<Revisions>> revisions_of(Session* s, ObjectPtr workload) {
+Task<Result<Revisions>> revisions_of(client::Client* client, ObjectPtr workload) {
   client::Ref ref = kReplicaSets.in(workload->ns());
   const bool is_deployment = workload->kind() == "Deployment";
   if (!is_deployment) ref.resource = "controllerrevisions";
-  SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, {}));
+  SKIFF_CO_TRY(const auto list, co_await client->list(ref, {}));
   Revisions out;
   for (const ObjectPtr& revision : list.items) {
     const api::ObjectView view(revision->root());
@@ -181,7 +183,7 @@ std::string template_text(const api::Object& revision) {
 }
 
 Task<Result<void>> rollout_history(Session* s, Target target) {
-  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, target.object));
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(&s->client, target.object));
   const std::string name = display_name(*target.resource, target.ref.name);
   const std::int64_t requested = s->request.options.revision;
   if (requested != 0 && !revisions.contains(requested)) {
@@ -229,6 +231,22 @@ WriteRequest rollback_patch(const api::Object& workload, const api::Object& revi
   return patch_with(api::PatchType::json, std::move(operations));
 }
 
+// The one with `number`, or for 0 the previous one.
+Task<Result<std::pair<std::int64_t, ObjectPtr>>> revision_to_restore(client::Client* client,
+                                                                     ObjectPtr workload,
+                                                                     std::int64_t number) {
+  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(client, workload));
+  if (number == 0 && revisions.size() < 2) {
+    co_return bad_request(fmt::format("no rollout history found for {} \"{}\"",
+                                      lower(workload->kind()), workload->name()));
+  }
+  const auto found = number == 0 ? std::prev(revisions.end(), 2) : revisions.find(number);
+  if (found == revisions.end()) {
+    co_return bad_request(fmt::format("unable to find specified revision {} in history", number));
+  }
+  co_return std::pair(found->first, found->second);
+}
+
 Task<Result<void>> rollout_undo(Session* s, Target target) {
   const appsv1::Deployment workload(target.object->root());
   if (workload.annotations().contains(kLastApplied)) {
@@ -236,27 +254,20 @@ Task<Result<void>> rollout_undo(Session* s, Target target) {
         fmt::format("a rollback of {}/{} does not update {}, which the next apply compares with",
                     target.ref.resource, target.ref.name, kLastApplied));
   }
-  SKIFF_CO_TRY(const Revisions revisions, co_await revisions_of(s, target.object));
   const std::int64_t number = s->request.to_revision;
-  if (number == 0 && revisions.size() < 2) {
-    co_return bad_request(fmt::format("no rollout history found for {} \"{}\"",
-                                      target.resource->singular, target.ref.name));
-  }
-  const auto found = number == 0 ? std::prev(revisions.end(), 2) : revisions.find(number);
-  if (found == revisions.end()) {
-    co_return bad_request(fmt::format("unable to find specified revision {} in history", number));
-  }
-  const api::Object& revision = *found->second;
   std::string operation = "rolled back";
   if (s->request.dry_run == DryRun::client) {
-    operation = template_text(revision);
-  } else if (workload.spec().paused()) {
-    co_return bad_request("the deployment is paused; run rollout resume before rollout undo");
-  } else if (template_to_restore(revision) == workload.spec().template_().json()) {
-    operation =
-        fmt::format("skipped rollback (current template already matches revision {})", number);
+    SKIFF_CO_TRY(const auto found, co_await revision_to_restore(&s->client, target.object, number));
+    operation = template_text(*found.second);
   } else {
-    SKIFF_CO_CHECK(co_await send_write(s, target, rollback_patch(*target.object, revision)));
+    SKIFF_CO_TRY(const Rollback rollback,
+                 co_await plan_rollback(&s->client, target.object, number));
+    if (rollback.patch) {
+      SKIFF_CO_CHECK(co_await send_write(s, target, *rollback.patch));
+    } else {
+      operation =
+          fmt::format("skipped rollback (current template already matches revision {})", number);
+    }
   }
   print_result(*s, workload.json(), operation);
   co_return Result<void>();
@@ -264,33 +275,14 @@ Task<Result<void>> rollout_undo(Session* s, Target target) {
 
 // restart, pause and resume.
 Task<Result<void>> patch_rollout(Session* s, Target target, std::string subcommand) {
-  const std::string name = display_name(*target.resource, target.ref.name);
-  Value next = target.object->root();
-  const auto spec = api::edit<appsv1::Deployment>(next).spec();
-  if (const bool paused = spec.view().paused(); paused != (subcommand == "resume")) {
-    co_return bad_request(
-        fmt::format("failed to {} {}: it is {}paused", subcommand, name, paused ? "" : "not "));
-  }
-  std::string operation = subcommand + "d";
-  if (subcommand == "restart") {
-    operation = "restarted";
-    spec.template_().metadata().annotations().set("kubectl.kubernetes.io/restartedAt",
-                                                  format_time(s->env.clock->wall()));
-  } else {
-    spec.set_paused(api::omit_empty(subcommand == "pause"));
-  }
-  SKIFF_CO_TRY(const auto patch, patch_between(*target.resource, target.object->root(), next));
-  if (patch.object.empty())
-    co_return bad_request(name + " was already restarted in this second; try again");
+  SKIFF_CO_TRY(const auto patch, plan_rollout_patch(*target.resource, *target.object, subcommand,
+                                                    s->env.clock->wall()));
+  const std::string operation = subcommand == "restart" ? "restarted" : subcommand + "d";
   co_return co_await write_and_print(s, target, patch, operation);
 }
 
 Task<Result<void>> run_rollout_subcommand(Session* s, Target target, std::string subcommand) {
-  const api::Resource& r = *target.resource;
-  const bool is_set = r.is("apps", "daemonsets") || r.is("apps", "statefulsets");
-  if (!r.is("apps", "deployments") && (!is_set || lists_verb("pause resume", subcommand))) {
-    co_return bad_request(fmt::format("{} do not support rollout {}", r.plural, subcommand));
-  }
+  SKIFF_CO_CHECK(check_rollout_subcommand(*target.resource, subcommand));
   if (subcommand == "status") co_return co_await rollout_status(s, target);
   if (subcommand == "history") co_return co_await rollout_history(s, target);
   if (subcommand == "undo") co_return co_await rollout_undo(s, target);
@@ -298,6 +290,47 @@ Task<Result<void>> run_rollout_subcommand(Session* s, Target target, std::string
 }
 
 }  // namespace
+
+Result<void> check_rollout_subcommand(const api::Resource& r, std::string_view subcommand) {
+  const bool is_set = r.is("apps", "daemonsets") || r.is("apps", "statefulsets");
+  if (!r.is("apps", "deployments") && (!is_set || lists_verb("pause resume", subcommand))) {
+    return bad_request(fmt::format("{} do not support rollout {}", r.plural, subcommand));
+  }
+  return {};
+}
+
+Result<WriteRequest> plan_rollout_patch(const api::Resource& resource, const api::Object& workload,
+                                        const std::string& subcommand, WallTime now) {
+  const std::string name = display_name(resource, workload.name());
+  Value next = workload.root();
+  const auto spec = api::edit<appsv1::Deployment>(next).spec();
+  if (const bool paused = spec.view().paused(); paused != (subcommand == "resume")) {
+    return bad_request(
+        fmt::format("failed to {} {}: it is {}paused", subcommand, name, paused ? "" : "not "));
+  }
+  if (subcommand == "restart") {
+    spec.template_().metadata().annotations().set("kubectl.kubernetes.io/restartedAt",
+                                                  format_time(now));
+  } else {
+    spec.set_paused(api::omit_empty(subcommand == "pause"));
+  }
+  SKIFF_TRY(WriteRequest patch, patch_between(resource, workload.root(), next));
+  if (patch.object.empty())
+    return bad_request(name + " was already restarted in this second; try again");
+  return patch;
+}
+
+Task<Result<Rollback>> plan_rollback(client::Client* client, ObjectPtr workload,
+                                     std::int64_t to_revision) {
+  SKIFF_CO_TRY(const auto found, co_await revision_to_restore(client, workload, to_revision));
+  const auto spec = appsv1::Deployment(workload->root()).spec();
+  if (spec.paused())
+    co_return bad_request("the deployment is paused; run rollout resume before rollout undo");
+  Rollback rollback{found.first, template_to_restore(*found.second), std::nullopt};
+  if (rollback.pod_template != spec.template_().json())
+    rollback.patch = rollback_patch(*workload, *found.second);
+  co_return rollback;
+}
 
 Task<Result<int>> run_rollout(Session* s) {
   std::vector<std::string> arguments = s->request.arguments;
