@@ -2,152 +2,129 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
-import { findKind, type Kind } from "./kinds";
-import type { ObjectProps } from "./object-props";
+import { authorOf, type Change, changeFeed, type Changes, keyOf } from "./change-feed";
 import { Empty, Page, State } from "./components";
-import { authorOf, isUserChange, type Change, type ChangeLog, fetchChangedFields, recent, selectRevision, Undo } from "./history";
-import { linkToObject, namespace, now } from "./state";
-import { age, clock, countOf, short } from "./text";
+import { Fields } from "./fields";
+import { selectRevision } from "./history";
+import type { ObjectProps } from "./object-props";
+import { type Data, usePoll } from "./poll";
+import { linkTo, linkToObject, namespace, now, route } from "./state";
+import { StatusLine } from "./status-view";
+import { age, clock } from "./text";
+import { askToUndo } from "./undo";
+import { refOf, titleOf } from "./writes";
 
 const TONE = { created: "good", modified: "idle", deleted: "bad", kept: "idle" } as const;
-const FIELDS = 12;
+const PAGE_SIZE = 50;
+const POLL_INTERVAL_MS = 300;
+const TYPING_PAUSE_MS = 200;
 
-function resourceName(c: { group: string; plural: string }): string {
-  return c.group ? `${c.plural}.${c.group}` : c.plural;
+function Ago({ time }: { time: string }): JSX.Element {
+  return <>, {age(time, now.value)} ago</>;
 }
 
-function Fields({ change }: { change: Change }): JSX.Element {
-  const all = useSignal(false);
-  const fields = change.verb === "deleted" ? [] : (change.fields ?? []);
-  const shown = all.value ? fields : fields.slice(0, FIELDS);
+// `named` shows the name of the object.
+function Entry({ change: c, named }: { change: Change; named: boolean }): JSX.Element {
+  const title = titleOf(c.kind, c);
+  const object = { resource: c.group ? `${c.plural}.${c.group}` : c.plural, name: c.name, namespace: c.namespace };
+  const undo = () => askToUndo(`Undo this change to ${title}?`, { ...object, revision: c.revision - 1, keepLater: c.verb === "modified" });
+  const restore = () => askToUndo(`Restore ${title} to revision ${c.revision}?`, { ...object, revision: c.revision });
   return (
-    <ul class="fields">
-      {shown.map((d) => (
-        <li key={d.path}>
-          <code>{d.path}</code>
-          {d.before !== undefined && <del>{short(d.before)}</del>}
-          {d.after !== undefined && <ins>{short(d.after)}</ins>}
-        </li>
-      ))}
-      {fields.length > shown.length && (
-        <li>
-          <button onClick={() => (all.value = true)}>{countOf(fields.length - shown.length, "more field")}</button>
-        </li>
-      )}
-    </ul>
+    <article data-revision={c.revision}>
+      <header>
+        <time title={c.time}>{c.time ? clock(c.time) : "–"}</time>
+        <State tone={TONE[c.verb]}>{c.verb === "kept" ? "last changed before the retained history" : c.verb}</State>
+        {named && (
+          <a href={linkToObject(c, c.namespace, c.name)}>
+            {c.kind} <b>{c.name}</b>
+            {c.namespace && " in " + c.namespace}
+          </a>
+        )}
+        <span class="dim grow">
+          by {authorOf(c)}
+          {c.time && <Ago time={c.time} />}
+        </span>
+        {c.verb !== "kept" && (
+          <button onClick={() => selectRevision(c)} title="View the cluster at this revision">
+            View
+          </button>
+        )}
+        {(c.verb === "modified" || c.verb === "deleted") && <button onClick={undo}>Undo this</button>}
+        {(c.verb === "modified" || c.verb === "created") && <button onClick={restore}>Restore this version</button>}
+      </header>
+      <Fields fields={c.fields} />
+    </article>
   );
 }
 
-interface Undoing {
-  change: Change;
-  revision: number;
+interface Found extends Data<Changes> {
+  older: () => void;
 }
 
-// `noise` includes status-only changes. `named` shows the name of each object.
-function Changes({ changeLog, noise, named }: { changeLog: ChangeLog; noise: boolean; named: boolean }): JSX.Element {
-  const undoing = useSignal<Undoing | null>(null);
-  const changes = useMemo(
-    () => [...changeLog.changes].reverse().filter((c) => noise || c.verb !== "modified" || c.fields?.length),
-    [changeLog, noise],
-  );
-  const close = () => (undoing.value = null);
-  const pendingUndo = undoing.value;
+function useChanges(search: object): Found {
+  const key = JSON.stringify(search);
+  const feed = useMemo(() => changeFeed({ ...search, fields: true }, PAGE_SIZE), [key]);
+  const data = usePoll(feed.read, POLL_INTERVAL_MS, key);
+  return { ...data, older: () => (feed.grow(), data.refresh()) };
+}
+
+// `none` says that there is no change.
+function Entries({ found, named, none }: { found: Found; named: boolean; none: string }): JSX.Element {
+  const { changes, moreUntil, compacted = 0 } = found.value ?? {};
+  const entries = useMemo(() => changes?.map((c) => <Entry key={keyOf(c)} change={c} named={named} />), [changes]);
   return (
-    <div class="changes">
-      {changes.map((c) => (
-        <article key={c.revision + c.resource + c.name}>
-          <header>
-            <time title={c.time}>{c.time ? clock(c.time) : "–"}</time>
-            <State tone={TONE[c.verb]}>{c.verb}</State>
-            {named && (
-              <a href={linkToObject(c, c.namespace, c.name)}>
-                {findKind(c.group, c.resource)?.kind} <b>{c.name}</b>
-              </a>
-            )}
-            <span class="dim grow">
-              by {authorOf(c)}
-              {c.time && `, ${age(c.time, now.value)} ago`}
-            </span>
-            <button onClick={() => selectRevision(c)} title="View the cluster at this revision">
-              View
-            </button>
-            {c.verb !== "created" && (
-              <button onClick={() => (undoing.value = { change: c, revision: c.revision - 1 })}>Undo this</button>
-            )}
-            {c.verb !== "deleted" && (
-              <button onClick={() => (undoing.value = { change: c, revision: c.revision })}>Restore this version</button>
-            )}
-          </header>
-          <Fields change={c} />
-        </article>
-      ))}
-      {!changes.length && <Empty>No changes since revision {changeLog.compacted}, the oldest retained revision.</Empty>}
-      {pendingUndo && (
-        <Undo
-          resource={resourceName(pendingUndo.change)}
-          name={pendingUndo.change.name}
-          namespace={pendingUndo.change.namespace}
-          revision={pendingUndo.revision}
-          close={close}
-        />
-      )}
+    <div class="scroll" tabIndex={0}>
+      <div class="changes">{entries}</div>
+      {changes?.length === 0 && <Empty>{none}</Empty>}
+      <p class="after dim">
+        {moreUntil ? <button onClick={found.older}>Older changes</button> : compacted > 1 && `The history before revision ${compacted} is not available.`}
+      </p>
     </div>
   );
-}
-
-// Reloads the history whenever the query or `refreshKey` changes.
-function useHistory(query: Record<string, string>, refreshKey: unknown): { changeLog: ChangeLog | null; error: string } {
-  const changeLog = useSignal<ChangeLog | null>(null);
-  const error = useSignal("");
-  useEffect(() => {
-    let wanted = true;
-    fetchChangedFields(query).then(
-      (found) => wanted && ((changeLog.value = found), (error.value = "")),
-      (e: Error) => wanted && (error.value = e.message),
-    );
-    return () => (wanted = false) as unknown as void;
-  }, [JSON.stringify(query), refreshKey]);
-  return { changeLog: changeLog.value, error: error.value };
-}
-
-function queryFor(kind: Kind, ns: string | undefined, name: string): Record<string, string> {
-  const query = { group: kind.group, version: kind.version, resource: kind.plural, name, limit: "200" };
-  return ns ? { ...query, namespace: ns } : query;
 }
 
 export function ChangesOf({ kind, doc }: ObjectProps): JSX.Element {
-  const { name, namespace: ns, resourceVersion } = doc.metadata;
-  const { changeLog, error } = useHistory(queryFor(kind, ns, name), resourceVersion);
+  const found = useChanges({ ...refOf(kind, doc.metadata), controllers: true });
+  useEffect(found.refresh, [doc.metadata.resourceVersion]);
   return (
-    <div class="scroll" tabIndex={0}>
-      {changeLog ? <Changes changeLog={changeLog} noise={false} named={false} /> : <Empty>{error || "Loading…"}</Empty>}
-    </div>
+    <>
+      <StatusLine status={found.status} />
+      <Entries found={found} named={false} none="No changes." />
+    </>
   );
 }
 
 export function History(): JSX.Element {
-  const includeControllers = useSignal(false);
-  const query: Record<string, string> = { limit: "400" };
-  if (namespace.value) query.namespace = namespace.value;
-  const { changeLog, error } = useHistory(query, recent.value.at(-1)?.revision);
-  const shown = useMemo(
-    () => changeLog && { ...changeLog, changes: changeLog.changes.filter((c) => includeControllers.value || isUserChange(c)) },
-    [changeLog, includeControllers.value],
-  );
+  const controllers = useSignal(false);
+  const typed = useSignal(route.value.query.get("q") ?? "");
+  const words = useSignal(typed.value);
+  useEffect(() => void (typed.value = route.value.query.get("q") ?? ""), [route.value]);
+  useEffect(() => {
+    const timer = setTimeout(() => (words.value = typed.value), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [typed.value]);
+  const search = (text: string) => {
+    typed.value = text;
+    history.replaceState(null, "", linkTo("history") + (text && "?q=" + encodeURIComponent(text)));
+  };
+  const found = useChanges({ namespace: namespace.value, words: words.value, controllers: controllers.value });
+  const place = namespace.value ? "namespace " + namespace.value : "all namespaces";
   return (
     <Page
       title="History"
-      note={changeLog ? `revision ${changeLog.revision}` : ""}
+      note={place}
+      status={found.status}
       tools={
-        <label class="switch">
-          <input type="checkbox" checked={includeControllers.value} onChange={() => (includeControllers.value = !includeControllers.value)} />
-          Include controllers
-        </label>
+        <>
+          <input class="search" type="search" placeholder="Search  /" aria-label="Search" value={typed.value} onInput={(e) => search(e.currentTarget.value)} />
+          <label class="switch">
+            <input type="checkbox" checked={controllers.value} onChange={() => (controllers.value = !controllers.value)} />
+            Include controllers
+          </label>
+        </>
       }
     >
-      <div class="scroll" tabIndex={0}>
-        {shown ? <Changes changeLog={shown} noise={false} named /> : <Empty>{error || "Loading…"}</Empty>}
-      </div>
+      <Entries found={found} named none={`No ${words.value ? "matching " : ""}changes${controllers.value ? "" : " by users"} in ${place}.`} />
     </Page>
   );
 }

@@ -4,6 +4,7 @@ import type { ComponentType } from "preact";
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { discoveryStatus, rediscoverKinds } from "./kinds";
+import { notify } from "./state";
 import { hasData, LOADING, type Status } from "./status";
 import { StatusLine } from "./status-view";
 
@@ -115,6 +116,8 @@ export function Confirm(props: {
       props.close();
     } catch (e) {
       error.value = (e as Error).message;
+      // The user has closed the dialog while it was waiting for the answer.
+      if (!dialog.current?.isConnected) notify(`${props.title} ${error.value}`, true);
     }
     busy.value = false;
   };

@@ -1,6 +1,7 @@
 // Creates the objects of a text with manifests. An object that exists is never changed.
-import { callDashboard, request } from "./api";
+import { ApiError, callDashboard, request } from "./api";
 import { discoverKinds, kindOf, pathOf } from "./kinds";
+import { failureText } from "./writes";
 
 interface Manifest {
   apiVersion: string;
@@ -12,33 +13,43 @@ interface Manifest {
 
 export interface Creation {
   subject: string; // such as "ConfigMap app in shop"
+  manifest: Manifest;
   error?: string;
+  earlier?: boolean; // an earlier attempt has created it
 }
 
-async function create(manifest: Manifest, defaultNamespace: string, query: string): Promise<Creation> {
+async function create(manifest: Manifest, defaultNamespace: string, dryRun: boolean): Promise<Creation> {
+  const query = `fieldManager=skiff-page&fieldValidation=Strict${dryRun ? "&dryRun=All" : ""}`;
   const { apiVersion, name, json } = manifest;
   let place = "";
   try {
     // An earlier document may have defined the kind.
     if (!kindOf(apiVersion, manifest.kind)) await discoverKinds();
     const kind = kindOf(apiVersion, manifest.kind);
-    if (!kind) throw new Error(`Unknown kind "${manifest.kind}" in apiVersion "${apiVersion}".`);
+    if (!kind) throw new ApiError(404, `Unknown kind "${manifest.kind}" in apiVersion "${apiVersion}".`);
     const namespace = manifest.namespace || defaultNamespace;
     if (kind.namespaced) place = " in " + namespace;
     const version = encodeURIComponent(apiVersion.slice(apiVersion.indexOf("/") + 1));
     const response = await request(`${pathOf({ ...kind, version }, namespace)}?${query}`, { method: "POST", body: json });
     const created = (await response.json()) as { metadata: { name: string } };
-    return { subject: `${manifest.kind} ${created.metadata.name}${place}` };
+    return { subject: `${manifest.kind} ${created.metadata.name}${place}`, manifest };
   } catch (e) {
-    return { subject: `${manifest.kind} ${name}${place}`, error: (e as Error).message };
+    return { subject: `${manifest.kind} ${name}${place}`, manifest, error: failureText(e, dryRun) };
   }
 }
 
 // Returns the result of each document. Throws if the text cannot be read, and has then created nothing.
-export async function createAll(text: string, defaultNamespace: string, query: string): Promise<Creation[]> {
+// `created` records the documents that were created, so that another attempt after a failure sends only the others.
+export async function createAll(text: string, defaultNamespace: string, dryRun: boolean, created: Map<string, Creation>): Promise<Creation[]> {
   const manifests = await callDashboard<Manifest[]>("manifests", { text });
-  if (!manifests.length) throw new Error("Enter at least one manifest.");
+  if (!manifests.length) throw new ApiError(400, "Enter at least one manifest.");
+  const earlier = new Map(created);
   const results: Creation[] = [];
-  for (const manifest of manifests) results.push(await create(manifest, defaultNamespace, query));
+  for (const manifest of manifests) {
+    const key = (manifest.namespace || defaultNamespace) + manifest.json;
+    const result = earlier.get(key) ?? (await create(manifest, defaultNamespace, dryRun));
+    if (!dryRun && result.error === undefined) created.set(key, { ...result, earlier: true });
+    results.push(result);
+  }
   return results;
 }

@@ -1,166 +1,180 @@
-// YAML editor with a server-side dry run and diff before applying.
-import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
-import { yaml } from "@codemirror/lang-yaml";
-import { bracketMatching, foldGutter, foldKeymap, HighlightStyle, indentUnit, syntaxHighlighting } from "@codemirror/language";
-import { unifiedMergeView } from "@codemirror/merge";
-import { search, searchKeymap } from "@codemirror/search";
-import { EditorState, type Extension } from "@codemirror/state";
-import { drawSelection, EditorView, highlightActiveLine, keymap, lineNumbers } from "@codemirror/view";
-import { tags } from "@lezer/highlight";
+// YAML editor. `skiff open` carries the edit onto the latest version, and writes only what its dry run has shown.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useRef } from "preact/hooks";
-import { request } from "./api";
-import { createAll, type Creation } from "./create";
+import { useEffect } from "preact/hooks";
+import { isMap, isScalar, parse, parseDocument } from "yaml";
+import { ApiError, callDashboard, request } from "./api";
+import { Code, Diff, SideBySide } from "./code";
+import { draftAt, setDraft, useDraft } from "./drafts";
 import { pathOf } from "./kinds";
+import { continueAsNewObject } from "./new-object";
 import type { ObjectProps } from "./object-props";
-import { cluster, namespace as selectedNamespace, revisionQuery, isHistorical, viewRevision, notify } from "./state";
-import { withoutManagedFields } from "./text";
+import { useRead } from "./poll";
+import { isHistorical, linkToObject, notify, revisionQuery, viewRevision } from "./state";
+import { StatusLine } from "./status-view";
+import { failureText, refOf, titleOf } from "./writes";
+import { duplicateFields, type Problem, problemsOf, problemText } from "./yaml-problems";
 
-const YAML = "application/yaml";
-const MANAGER = "fieldManager=skiff-page";
-
-const colors = HighlightStyle.define([
-  { tag: [tags.propertyName, tags.definition(tags.propertyName)], color: "var(--code-key)" },
-  { tag: [tags.string, tags.content], color: "var(--ink)" },
-  { tag: [tags.comment], color: "var(--dim)", fontStyle: "italic" },
-  { tag: [tags.punctuation, tags.separator, tags.meta], color: "var(--dim)" },
-]);
-
-const base: Extension = [
-  lineNumbers(),
-  foldGutter(),
-  history(),
-  drawSelection(),
-  bracketMatching(),
-  highlightActiveLine(),
-  search({ top: true }),
-  indentUnit.of("  "),
-  yaml(),
-  EditorView.contentAttributes.of({ "aria-label": "YAML", "aria-description": "Press Escape and then Tab to leave the editor.", tabindex: "0" }),
-  syntaxHighlighting(colors),
-  keymap.of([indentWithTab, ...defaultKeymap, ...historyKeymap, ...searchKeymap, ...foldKeymap]),
-];
-
-// If `original` is set, shows a read-only diff against it.
-function Code(props: { text: string; original?: string; readOnly?: boolean; onText?: (text: string) => void }): JSX.Element {
-  const parent = useRef<HTMLDivElement>(null);
-  useEffect(() => {
-    const extensions: Extension[] = [base];
-    if (props.readOnly || props.original !== undefined) {
-      extensions.push(EditorState.readOnly.of(true), EditorView.editable.of(false));
-    }
-    if (props.original !== undefined) {
-      const collapse = { margin: 3, minSize: 6 };
-      extensions.push(unifiedMergeView({ original: props.original, mergeControls: false, collapseUnchanged: collapse }));
-    }
-    extensions.push(
-      EditorView.updateListener.of((update) => {
-        if (update.docChanged) props.onText?.(update.state.doc.toString());
-      }),
-    );
-    const view = new EditorView({ doc: props.text, extensions, parent: parent.current! });
-    return () => view.destroy();
-  }, [props.text, props.original, props.readOnly]);
-  return <div class="code" ref={parent} />;
+// From src/features/dashboard/object_edit.cpp, which describes the fields.
+interface Review {
+  outcome: "preview" | "written" | "conflict" | "replaced";
+  latest: string;
+  mine: string;
+  theirs: string;
+  conflicts: string[];
+  warnings: string[];
+  plan: string;
 }
 
-interface Review {
-  before: string;
-  after: string;
-  text: string; // the YAML to submit
+// The rest keeps the server's formatting, so that a diff with another version shows only changes.
+function withoutManagedFields(text: string): string {
+  const metadata = parseDocument(text).get("metadata");
+  const keys = isMap(metadata) ? metadata.items.map(({ key }) => key).filter(isScalar) : [];
+  const at = keys.findIndex((key) => key.value === "managedFields");
+  const [from, to] = [keys[at]?.range?.[0], keys[at + 1]?.range?.[0]];
+  return from && to ? text.slice(0, from) + text.slice(to) : text;
+}
+
+async function readYaml(path: string, abort: AbortSignal): Promise<string> {
+  try {
+    return withoutManagedFields(await (await request(path, { accept: "application/yaml", signal: abort })).text());
+  } catch (e) {
+    if (!(e instanceof ApiError) || !/^kind: Status$/m.test(e.message)) throw e;
+    throw new ApiError(e.status, parse(e.message).message);
+  }
+}
+
+interface ConflictProps {
+  title: string;
+  review: Review;
+  rebase: (text: string) => void; // makes `text` an edit of the latest version
+  proceed: () => void;
+  back: () => void;
+}
+
+function Conflict({ title, review, rebase, proceed, back }: ConflictProps): JSX.Element {
+  const mine = useSignal(review.mine);
+  const choose = (text: string) => (rebase(text), proceed());
+  return (
+    <>
+      <div class="bar">
+        <span class="grow" role="alert">
+          {review.outcome === "replaced"
+            ? `${title} was deleted, and another object has taken its name.`
+            : `Someone else has also changed ${review.conflicts.join(", ")}. Both sides have all other changes.`}
+        </span>
+        <button onClick={back}>Continue editing</button>
+        <button onClick={() => choose(review.theirs)}>Keep theirs</button>
+        <button onClick={() => choose(mine.value)}>Keep mine</button>
+      </div>
+      <div class="conflict-titles">
+        <b>Theirs, on the server</b>
+        <b>Mine, which you can edit</b>
+      </div>
+      <SideBySide left={review.theirs} right={review.mine} onRight={(text) => rebase((mine.value = text))} />
+    </>
+  );
 }
 
 function ObjectEditor({ kind, doc }: ObjectProps): JSX.Element {
-  const loaded = useSignal("");
-  const edited = useSignal("");
-  // The initial editor content. Incrementing `round` recreates the editor; typing changes neither field.
-  const start = useSignal({ text: "", round: 0 });
-  const begin = (text: string) => {
-    edited.value = text;
-    start.value = { text, round: start.peek().round + 1 };
-  };
-  const review = useSignal<Review | null>(null);
-  const error = useSignal("");
-  const busy = useSignal(false);
   const { name, namespace, resourceVersion } = doc.metadata;
-  const path = pathOf(kind, namespace, name);
-  const changed = edited.value !== loaded.value;
-  // Reload external changes unless there are local edits.
-  useEffect(() => {
-    if (changed || review.value) return;
-    request(`${path}?${revisionQuery(viewRevision.value)}`, { accept: YAML })
-      .then((response) => response.text())
-      .then(
-        (text) => {
-          if (edited.peek() !== loaded.peek()) return; // the user started editing during the request
-          loaded.value = withoutManagedFields(text);
-          begin(loaded.value);
-        },
-        (e: Error) => (error.value = e.message),
-      );
-  }, [path, resourceVersion, viewRevision.value]);
+  const title = titleOf(kind.kind, doc.metadata);
+  const link = linkToObject(kind, namespace, name, "yaml");
+  const path = `${pathOf(kind, namespace, name)}?${revisionQuery(viewRevision.value)}`;
+  const stored = useRead((abort) => readYaml(path, abort), path);
+  useEffect(stored.refresh, [resourceVersion]);
+  const draft = useDraft(isHistorical.value ? "" : link);
+  const review = useSignal<Review | null>(null);
+  const problems = useSignal<Problem[]>([]);
+  const outdated = useSignal(false); // the review has replaced one that the user had accepted
+  const deleted = useSignal(false);
+  const busy = useSignal(false);
 
-  const write = async (text: string, dryRun: boolean) => {
-    const query = dryRun ? `${MANAGER}&dryRun=All` : MANAGER;
-    const response = await request(`${path}?${query}`, { method: "PUT", type: YAML, accept: YAML, body: text });
-    return withoutManagedFields(await response.text());
+  const keep = (base: string, text: string) => {
+    setDraft(link, { title, base, text });
+    problems.value = [];
   };
-  const attempt = async (run: () => Promise<void>) => {
+  // Without the plan of a review, this is a dry run.
+  const submit = async (plan = "") => {
+    const sent = draftAt(link);
+    if (busy.value) return;
+    if (!plan) review.value = null;
+    problems.value = sent ? duplicateFields(sent.text) : [];
+    if (!sent || problems.value.length) return;
     busy.value = true;
-    error.value = "";
-    await run().catch((e: Error) => (error.value = e.message));
+    deleted.value = false;
+    try {
+      const answer = await callDashboard<Review>("edit", { ...refOf(kind, doc.metadata), base: sent.base, text: sent.text, plan });
+      outdated.value = plan !== "";
+      review.value = answer.outcome === "written" ? null : answer;
+      if (answer.outcome === "written") {
+        if (draftAt(link) === sent) setDraft(link, null);
+        stored.refresh();
+        notify(`${title} was updated.`);
+      }
+    } catch (e) {
+      review.value = null;
+      deleted.value = e instanceof ApiError && e.status === 404;
+      problems.value = deleted.value ? [{ text: `${title} no longer exists. Your text is kept.` }] : problemsOf(failureText(e, !plan), sent.text);
+    }
     busy.value = false;
   };
-  const preview = () =>
-    attempt(async () => {
-      const text = edited.value;
-      review.value = { before: loaded.value, after: await write(text, true), text };
-    });
-  const apply = () =>
-    attempt(async () => {
-      loaded.value = await write(review.value!.text, false);
-      begin(loaded.value);
-      review.value = null;
-      notify(`${name} was updated.`);
-    });
+  const back = () => (review.value = null);
 
-  const reviewing = review.value;
+  const shown = isHistorical.value ? null : review.value;
+  const text = draft?.text ?? stored.value;
+  const previewing = shown?.outcome === "preview";
+  const unchanged = shown?.latest === shown?.mine;
   return (
-    <div class="editor">
-      <div class="bar">
-        {reviewing ? (
-          <>
-            <span class="dim grow">Result of a server-side dry run.</span>
-            <button
-              onClick={() => {
-                begin(edited.value);
-                review.value = null;
-              }}
-            >
-              Continue editing
+    <div class="editor" data-state={stored.status.state}>
+      {!shown && (
+        <div class="bar">
+          <span class="dim grow">{isHistorical.value ? "Earlier revision (read-only)." : draft ? "Unapplied changes." : "You can review your changes before applying them."}</span>
+          {draft && deleted.value && <button onClick={() => (continueAsNewObject(draft.text), keep("", ""))}>Continue as a new object</button>}
+          {draft && <button onClick={() => keep("", "")}>Discard</button>}
+          {!isHistorical.value && (
+            <button class="primary" disabled={!draft} aria-busy={busy.value} onClick={(e) => e.detail < 2 && submit()}>
+              Review
             </button>
-            <button class="primary" disabled={busy.value} onClick={apply}>
-              Apply
-            </button>
-          </>
-        ) : (
-          <>
-            <span class="dim grow">{isHistorical.value ? "Earlier revision (read-only)." : changed ? "Unapplied changes." : "You can review your changes before applying them."}</span>
-            {changed && <button onClick={() => begin(loaded.value)}>Discard</button>}
-            {!isHistorical.value && (
-              <button class="primary" disabled={!changed || busy.value} onClick={preview}>
-                Review
-              </button>
-            )}
-          </>
-        )}
-      </div>
-      {error.value && <p class="error-message">{error.value}</p>}
-      {reviewing ? (
-        <Code text={reviewing.after} original={reviewing.before} />
-      ) : (
-        <Code key={start.value.round} text={start.value.text} readOnly={isHistorical.value} onText={(text) => (edited.value = text)} />
+          )}
+        </div>
+      )}
+      {previewing && (
+        <div class="bar">
+          <span class="dim grow">{unchanged ? `Your edit does not change ${title}.` : `Result of a server-side dry run on the latest version of ${title}.`}</span>
+          <button disabled={busy.value} onClick={back}>
+            Continue editing
+          </button>
+          <button class="primary" disabled={unchanged} aria-busy={busy.value} onClick={(e) => e.detail < 2 && submit(shown.plan)}>
+            Apply
+          </button>
+        </div>
+      )}
+      <StatusLine status={stored.status} />
+      {previewing && outdated.value && (
+        <p class="warning-message" role="alert">
+          Nothing was applied, because the object has changed since your review. This is the new result.
+        </p>
+      )}
+      {shown?.warnings.map((warning) => (
+        <p class="warning-message">Warning: {warning}</p>
+      ))}
+      {problems.value.length > 0 && (
+        <p class="error-message problems" role="alert" tabIndex={0}>
+          {problems.value.map(problemText).join("\n")}
+        </p>
+      )}
+      {previewing && <Diff before={shown.latest} after={shown.mine} />}
+      {shown && !previewing && <Conflict title={title} review={shown} rebase={(mine) => keep(shown.latest, mine)} proceed={submit} back={back} />}
+      {text !== undefined && (
+        <Code
+          key={viewRevision.value}
+          text={text}
+          readOnly={isHistorical.value || busy.value}
+          hidden={!!shown}
+          problems={draft ? problems.value : []}
+          onText={(edited) => keep(draft?.base ?? text, edited)}
+        />
       )}
     </div>
   );
@@ -176,48 +190,6 @@ export default function Editor(shown: ObjectProps): JSX.Element {
         <span class="dim grow">The YAML contains the values of this Secret.</span>
         <button onClick={() => (revealed.value = true)}>Show</button>
       </div>
-    </div>
-  );
-}
-
-export function Create(): JSX.Element {
-  const text = useSignal("");
-  const error = useSignal("");
-  const busy = useSignal(false);
-  const done = useSignal<{ results: Creation[]; verb: string } | null>(null);
-  const target = selectedNamespace.value || cluster.value.namespace || "default";
-  const run = async (dryRun: boolean) => {
-    busy.value = true;
-    error.value = "";
-    done.value = null;
-    try {
-      const query = `${MANAGER}&fieldValidation=Strict${dryRun ? "&dryRun=All" : ""}`;
-      done.value = { results: await createAll(text.value, target, query), verb: dryRun ? "would be created" : "created" };
-    } catch (e) {
-      error.value = (e as Error).message;
-    }
-    busy.value = false;
-  };
-  return (
-    <div class="editor">
-      <div class="bar">
-        <span class="dim grow">Enter manifests in YAML or JSON. Those without a namespace go to {target}.</span>
-        <button disabled={busy.value} onClick={() => run(true)}>
-          Dry run
-        </button>
-        <button class="primary" disabled={busy.value} onClick={() => run(false)}>
-          Create
-        </button>
-      </div>
-      {error.value && <p class="error-message">{error.value}</p>}
-      <div class="results" role="status" tabIndex={done.value ? 0 : undefined}>
-        {done.value?.results.map((r) => (
-          <p class={r.error === undefined ? undefined : "error-message"}>
-            {r.subject}: {r.error ?? done.value!.verb}
-          </p>
-        ))}
-      </div>
-      <Code text="" onText={(t) => (text.value = t)} />
     </div>
   );
 }

@@ -1,101 +1,48 @@
-// Change history client, timeline slider and undo dialog.
-import { computed, effect, signal, useSignal } from "@preact/signals";
+// The recent changes by users in the selected namespace, and the timeline that shows them.
+import { computed, effect, signal, untracked } from "@preact/signals";
 import type { JSX } from "preact";
-import { useEffect, useRef } from "preact/hooks";
-import { getJson, callDashboard } from "./api";
-import { findKind } from "./kinds";
-import type { Doc } from "./live";
-import { Confirm } from "./components";
-import { isHistorical, viewRevision, viewTime, namespace, notify } from "./state";
-import { clock, type Difference } from "./text";
+import { useRef } from "preact/hooks";
+import type { ApiError } from "./api";
+import { authorOf, type Change, changeFeed, type Changes, keyOf } from "./change-feed";
+import { type Poller, type Read, startPoll } from "./poll";
+import { isHistorical, linkTo, viewRevision, viewTime, namespace } from "./state";
+import { LOADING } from "./status";
+import { clock } from "./text";
+import { askToUndo } from "./undo";
+import { titleOf } from "./writes";
 
-export interface Change {
-  revision: number;
-  time: string;
-  author: string;
-  verb: "created" | "modified" | "deleted" | "kept";
-  group: string;
-  version: string;
-  resource: string;
-  plural: string; // alias of `resource`, so that linkToObject accepts a Change
-  name: string;
-  namespace: string;
-  object: Doc; // only the metadata that identifies it
-  previous?: Doc;
-  fields?: Difference[]; // from fetchChangedFields()
-}
-
-export interface ChangeLog {
-  revision: number;
-  compacted: number;
-  changes: Change[];
-}
-
-function completed(changeLog: ChangeLog): ChangeLog {
-  for (const c of changeLog.changes) {
-    c.plural = c.resource;
-    c.name = c.object.metadata.name;
-    c.namespace = c.object.metadata.namespace ?? "";
-    // With finalizers, the user's deletion only sets this field, and a controller removes the object.
-    if (c.verb === "modified" && c.previous && c.object.metadata.deletionTimestamp && !c.previous.metadata.deletionTimestamp) c.verb = "deleted";
-  }
-  return changeLog;
-}
-
-async function fetchHeads(query: Record<string, string>): Promise<ChangeLog> {
-  return completed(await getJson<ChangeLog>("/skiff/v1/history?" + new URLSearchParams({ ...query, objects: "heads" })));
-}
-
-// `skiff open` computes the differences as `skiff history` does, so the values of Secrets never reach the page.
-export async function fetchChangedFields(query: Record<string, string>): Promise<ChangeLog> {
-  return completed(await callDashboard<ChangeLog>("history", { query: new URLSearchParams(query).toString() }));
-}
-
-// False for status-only updates, which do not increment the generation.
-function isSpecChange(c: Change): boolean {
-  const generation = c.object.metadata.generation;
-  return c.verb !== "modified" || !generation || generation !== c.previous?.metadata.generation;
-}
-
-// Whether a user, rather than a cluster component, made the change.
-export function isUserChange(c: Change): boolean {
-  return !/^system:(kube-|node:|bootstrap:|helm-controller|apiserver|serviceaccount:kube-system:|admin\/skiff-supervisor$)/.test(c.author);
-}
-
-export function authorOf(c: Change): string {
-  return c.author.replace(/^system:serviceaccount:kube-system:/, "").replace(/^system:/, "") || "unknown";
-}
+export type { Change };
 
 export function changeLine(c: Change): string {
-  const kind = findKind(c.group, c.resource)?.kind ?? c.resource;
-  return `${kind} ${c.verb} by ${authorOf(c)}`;
+  return `${c.kind}${c.namespace && " in " + c.namespace} ${c.verb} by ${authorOf(c)}`;
 }
 
-// Recent cluster-wide changes for the timeline. Empty if history is unsupported or forbidden.
-const all = signal<ChangeLog>({ revision: 0, compacted: 0, changes: [] });
-export const hasHistory = signal(false);
-export const recent = computed(() =>
-  all.value.changes.filter((c) => isUserChange(c) && isSpecChange(c) && (!namespace.value || c.namespace === namespace.value)),
-);
+const POLL_INTERVAL_MS = 2000;
+const MAX_STOPS = 300;
 
-const POLL_INTERVAL_MS = 3000;
-const MAX_CHANGES = 1500;
+const poller = signal<Poller<Changes> | null>(null);
+const newestFirst = computed(() => poller.value?.data().value?.changes);
+export const recent = computed(() => newestFirst.value?.toReversed() ?? []);
+export const recentStatus = computed(() => poller.value?.data().status ?? LOADING);
 
-// Fetches the changes since the previous call.
-async function readRecent(): Promise<void> {
-  const { revision, changes } = all.value;
-  const fresh = await fetchHeads({ limit: String(MAX_CHANGES), after: String(revision) });
-  hasHistory.value = true;
-  if (fresh.revision === revision) return;
-  const kept = changes.filter((c) => c.revision > fresh.compacted);
-  all.value = { ...fresh, changes: [...kept, ...fresh.changes].slice(-MAX_CHANGES) };
-}
+// False if the server keeps no history, as with other distributions.
+export const hasHistory = signal(true);
 
-export async function pollHistory(): Promise<void> {
-  for (;;) {
-    if (!document.hidden) await readRecent().catch(() => (hasHistory.value = all.value.changes.length > 0));
-    await new Promise((wake) => setTimeout(wake, POLL_INTERVAL_MS));
-  }
+export function pollHistory(): void {
+  effect(() => {
+    const feed = changeFeed({ namespace: namespace.value }, MAX_STOPS);
+    const read: Read<Changes> = (abort) =>
+      feed.read(abort).then(
+        (found) => ((hasHistory.value = true), found),
+        (e: ApiError) => {
+          if (e.status === 404) hasHistory.value = false;
+          throw e;
+        },
+      );
+    const started = untracked(() => startPoll(read, POLL_INTERVAL_MS));
+    poller.value = started;
+    return started.stop;
+  });
 }
 
 effect(() => {
@@ -107,76 +54,13 @@ export function selectRevision(change: { revision: number; time: string } | null
   viewTime.value = change?.time ?? "";
 }
 
-interface Preview {
-  text: string;
-  refusals: string[];
-  plan: string; // identifies the changes; "" if they cannot all be made
-}
-
-// Undo dialog. It applies the changes of its preview, or none.
-export function Undo(props: {
-  resource?: string; // such as "deployments.apps"; omit for the whole namespace
-  name?: string;
-  namespace: string;
-  revision: number;
-  close: () => void;
-}): JSX.Element {
-  const plan = useSignal<Preview | null>(null);
-  const error = useSignal("");
-  const params = {
-    resource: props.resource ?? "",
-    name: props.name ?? "",
-    namespace: props.namespace,
-    revision: props.revision,
-  };
-  const preview = () => {
-    plan.value = null;
-    callDashboard<Preview>("undo", { ...params, dryRun: true }).then(
-      (found) => (plan.value = found),
-      (e: Error) => (error.value = e.message),
-    );
-  };
-  useEffect(preview, []);
-  const run = async () => {
-    const done = await callDashboard<{ changes: number }>("undo", { ...params, plan: plan.value!.plan }).catch((e: Error) => {
-      preview();
-      throw e;
-    });
-    selectRevision(null);
-    notify(done.changes ? "Undone. You can revert this from the history." : "No changes were needed.");
-  };
-  const what = props.name ? `${props.name}` : `everything in ${props.namespace}`;
-  return (
-    <Confirm title={`Undo ${what}`} action="Undo" disabled={!plan.value?.plan} close={props.close} run={run}>
-      {error.value && <p class="error-message">{error.value}</p>}
-      {!plan.value && !error.value && <p class="dim">Running a dry run…</p>}
-      {plan.value && (
-        <>
-          {plan.value.plan ? (
-            <p>These changes will be applied{props.revision ? ` to restore revision ${props.revision}` : ""}:</p>
-          ) : (
-            <p>Not everything can be restored. The command skiff undo can restore the rest.</p>
-          )}
-          <pre class="plan" tabIndex={0}>{plan.value.text.replaceAll(" (dry run)", "")}</pre>
-          {plan.value.refusals.map((r) => (
-            <p class="error-message" key={r}>
-              {r}
-            </p>
-          ))}
-        </>
-      )}
-    </Confirm>
-  );
-}
-
 // Slider with one stop for each change made by a user.
 export function Timeline(): JSX.Element | null {
   const track = useRef<HTMLDivElement>(null);
-  const undoing = useSignal(false);
   const stops = recent.value;
-  if (!hasHistory.value || !stops.length) return null;
+  if (!stops.length && !isHistorical.value) return null;
   const at = places(stops);
-  const current = viewRevision.value ? stops.findIndex((s) => s.revision >= viewRevision.value) : stops.length;
+  const current = viewRevision.value ? stops.findLastIndex((s) => s.revision <= viewRevision.value) : stops.length;
 
   const choose = (index: number) => selectRevision(index >= stops.length ? null : stops[Math.max(0, index)]!);
   const pick = (e: PointerEvent) => {
@@ -200,15 +84,22 @@ export function Timeline(): JSX.Element | null {
     choose(Math.max(0, Math.min(stops.length, current + step)));
   };
   const chosen = stops[current];
-  const label = chosen ? `${clock(chosen.time)}, after ${chosen.name} was ${chosen.verb}` : "Now";
+  const moment = chosen?.revision === viewRevision.value ? `after ${titleOf(chosen.kind, chosen)} was ${chosen.verb}` : `revision ${viewRevision.value}`;
+  const label = isHistorical.value ? [viewTime.value && clock(viewTime.value), moment].filter(Boolean).join(", ") : "Now";
+  const undo = () => askToUndo(`Undo everything in ${namespace.value} after revision ${viewRevision.value}?`, { namespace: namespace.value, revision: viewRevision.value });
   return (
-    <footer class="timeline">
+    <footer class="timeline" data-state={recentStatus.value.state}>
       {isHistorical.value ? (
         <button class="now" onClick={() => selectRevision(null)}>
           Back to now
         </button>
       ) : (
         <span class="since">{stops[0] && clock(stops[0].time)}</span>
+      )}
+      {!!poller.value?.data().value?.moreUntil && (
+        <a class="since" href={linkTo("history")} title={`The timeline has the last ${stops.length} changes`}>
+          Older changes
+        </a>
       )}
       <div
         ref={track}
@@ -218,31 +109,33 @@ export function Timeline(): JSX.Element | null {
         aria-label="Cluster history"
         aria-valuemin={0}
         aria-valuemax={stops.length}
-        aria-valuenow={current}
+        aria-valuenow={Math.max(0, current)}
         aria-valuetext={label}
         onPointerDown={onDown}
         onPointerMove={(e) => e.buttons === 1 && pick(e)}
         onKeyDown={onKey}
       >
         {stops.map((s, i) => (
-          <i key={s.revision + s.name} class={s.verb} style={{ left: at[i]! * 100 + "%" }} title={`${clock(s.time)}  ${s.name}: ${changeLine(s)}`} />
+          <i key={keyOf(s)} class={s.verb} style={{ left: at[i]! * 100 + "%" }} title={`${clock(s.time)}  ${s.name}: ${changeLine(s)}`} />
         ))}
-        <b style={{ left: (chosen ? at[current]! : 1) * 100 + "%" }} />
+        <b style={{ left: (current < 0 ? 0 : (at[current] ?? 1)) * 100 + "%" }} />
       </div>
-      <span class="label">{label}</span>
+      <span class="label" title={label}>
+        {label}
+        {recentStatus.value.state === "stale" && " (out of date)"}
+      </span>
       {isHistorical.value && namespace.value && (
-        <button class="primary" onClick={() => (undoing.value = true)}>
+        <button class="primary" onClick={undo}>
           Undo {namespace.value} to here
         </button>
       )}
-      {undoing.value && <Undo namespace={namespace.value} revision={viewRevision.value} close={() => (undoing.value = false)} />}
     </footer>
   );
 }
 
 // Positions from 0 to 1. Averaging time and index keeps closely spaced changes selectable.
 export function places(stops: { time: string }[]): number[] {
-  const first = Date.parse(stops[0]!.time);
+  const first = Date.parse(stops[0]?.time ?? "");
   const span = Math.max(1, Date.now() - first);
   return stops.map((s, i) => ((Date.parse(s.time) - first) / span + i / stops.length) / 2);
 }

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { stale } from "./api";
 import { type Connection, connection } from "./connection";
+import { Drafts } from "./drafts";
 import { linkError } from "./session";
 
 export function Login(): JSX.Element {
@@ -13,6 +14,7 @@ export function Login(): JSX.Element {
         Run <code>skiff open</code>, or press Enter in its terminal, to get a new link. Each link works once.
       </p>
       {linkError.value && <p class="error-message">{linkError.value}</p>}
+      <Drafts />
     </main>
   );
 }

@@ -3,6 +3,7 @@ import { render } from "preact";
 import type { ComponentType, JSX } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { History } from "./changes";
+import { Drafts } from "./drafts";
 import { Events } from "./events";
 import { discoveryStatus, followKinds, kinds } from "./kinds";
 import { List } from "./list";
@@ -23,10 +24,7 @@ import "./style.css";
 
 const Helm = lazy(() => import("./helm"));
 const Metrics = lazy(() => import("./metrics"));
-const Create = lazy(async () => {
-  const editor = await import("./editor");
-  return { default: editor.Create };
-});
+const Create = lazy(() => import("./new-object"));
 
 function New(): JSX.Element {
   return (
@@ -90,6 +88,7 @@ function Frame(): JSX.Element {
       <Nav />
       <main ref={content} tabIndex={-1}>
         <ConnectionBanner />
+        <Drafts />
         {View === Overview || kinds.value.length ? <View key={view} /> : <Page title="skiff" status={discoveryStatus.value} children={null} />}
       </main>
       <Timeline />
@@ -108,7 +107,7 @@ function App(): JSX.Element {
     if (!location.hash) history.replaceState(null, "", "#/overview");
     followKinds();
     void monitorConnection();
-    void pollHistory();
+    pollHistory();
     setTimeout(startSampling, 1000); // the first view needs the browser's few connections
   }, [entered.value]);
   return entered.value ? <Frame /> : <Login />;

@@ -9,7 +9,7 @@ import { type Live, useLive } from "./live";
 import { currentUsage, usePoll } from "./poll";
 import { Empty, Page, Panel, State } from "./components";
 import { type Palette, ClusterMap } from "./cluster-map";
-import { type Change, changeLine, recent } from "./history";
+import { type Change, changeLine, recent, recentStatus } from "./history";
 import { go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
 import { allOf, hasData, optional, partial } from "./status";
 import { age, bytes, cores, countOf } from "./text";
@@ -197,7 +197,7 @@ function LastChanges(): JSX.Element {
   const until = viewRevision.value || Infinity;
   const changes = recent.value.filter((c) => c.revision <= until).slice(-MAX_ITEMS).reverse();
   return (
-    <Panel title="Recent changes" side={<a href={linkTo("history")}>History</a>}>
+    <Panel title="Recent changes" status={recentStatus.value} side={<a href={linkTo("history")}>History</a>}>
       {changes.map((c: Change) => (
         <a class="line" key={c.revision + c.name} href={linkToObject(c, c.namespace, c.name, "history")}>
           <span class="dim when">{age(c.time, now.value)}</span>
@@ -205,7 +205,7 @@ function LastChanges(): JSX.Element {
           <span class="dim">{changeLine(c)}</span>
         </a>
       ))}
-      {!changes.length && <Empty>No recent changes.</Empty>}
+      {!changes.length && hasData(recentStatus.value) && <Empty>No recent changes.</Empty>}
     </Panel>
   );
 }

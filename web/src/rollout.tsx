@@ -1,13 +1,17 @@
 // Compares a Deployment's current and previous ReplicaSets.
-import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
+import { askToAct } from "./action-dialog";
+import { callDashboard } from "./api";
+import { type Field, Fields } from "./fields";
 import { findKind } from "./kinds";
 import { type Doc, objects, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Empty, State } from "./components";
-import { Undo } from "./history";
+import { useRead } from "./poll";
 import { linkToObject, viewRevision, now } from "./state";
-import { age, differences, short } from "./text";
+import { allOf, hasData, optional } from "./status";
+import { StatusLine } from "./status-view";
+import { age } from "./text";
 import type { Pod } from "./cluster-model";
 import { podSource } from "./cluster-model";
 
@@ -29,11 +33,16 @@ function templateOf(doc: Doc): unknown {
   return copy;
 }
 
+function TemplateChanges({ before, after }: { before: Doc; after: Doc }): JSX.Element {
+  const templates = { before: templateOf(before), after: templateOf(after) };
+  const { value, status } = useRead((abort) => callDashboard<Field[]>("differences", templates, abort), JSON.stringify(templates));
+  return value ? <Fields fields={value} /> : <StatusLine status={status} />;
+}
+
 function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Doc; fresh: boolean }): JSX.Element {
   const wanted: number = doc.spec.replicas ?? 0;
   const ready: number = doc.status?.readyReplicas ?? 0;
   const images: string[] = doc.spec.template.spec.containers.map((c: { image: string }) => c.image);
-  const changed = before ? differences(templateOf(before), templateOf(doc)) : [];
   const kind = findKind("", "pods")!;
   return (
     <section class={"side " + (fresh ? "fresh" : "")}>
@@ -51,22 +60,13 @@ function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Do
           <a key={p.uid} class={"cell " + p.tone} title={`${p.name}: ${p.reason}`} href={linkToObject(kind, p.namespace, p.name)} />
         ))}
       </div>
-      <ul class="fields">
-        {changed.map((d) => (
-          <li key={d.path}>
-            <code>{d.path}</code>
-            {d.before !== undefined && <del>{short(d.before)}</del>}
-            {d.after !== undefined && <ins>{short(d.after)}</ins>}
-          </li>
-        ))}
-      </ul>
+      {before && <TemplateChanges before={before} after={doc} />}
     </section>
   );
 }
 
 export function Rollout(shown: ObjectProps): JSX.Element {
-  const undoing = useSignal(false);
-  const { name, namespace = "", uid } = shown.doc.metadata;
+  const { namespace = "", uid } = shown.doc.metadata;
   const selector = "labelSelector=" + encodeURIComponent(podSelector(shown));
   const sets = `/apis/apps/v1/namespaces/${namespace}/replicasets`;
   const versions = useLive(
@@ -81,23 +81,22 @@ export function Rollout(shown: ObjectProps): JSX.Element {
     .filter((doc) => doc.metadata.ownerReferences?.some((o) => o.uid === uid))
     .sort((a, b) => revisionOf(b) - revisionOf(a));
   const [fresh, old] = all;
-  if (!fresh) return <Empty>{versions.ready.value ? "No ReplicaSets yet." : "…"}</Empty>;
+  const status = allOf(versions.status.value, optional("Pods", pods.status.value));
+  if (!fresh) return hasData(status) ? <Empty>No ReplicaSets yet.</Empty> : <StatusLine status={status} />;
   const podsOf = (doc: Doc) => pods.items.value.filter((p) => p.name.startsWith(doc.metadata.name + "-"));
   return (
-    <div class="scroll" tabIndex={0}>
+    <div class="scroll" tabIndex={0} data-state={status.state}>
+      <StatusLine status={status} />
       <div class="sides">
         {old && <Side doc={old} pods={podsOf(old)} fresh={false} />}
         <Side doc={fresh} pods={podsOf(fresh)} before={old} fresh />
       </div>
       {old && viewRevision.value === 0 && (
         <p class="after">
-          <button onClick={() => (undoing.value = true)}>Undo the last change</button>
+          <button onClick={() => askToAct({ action: "undo", kind: shown.kind, targets: [shown.doc.metadata] })}>Roll back to revision {revisionOf(old)}</button>
         </p>
       )}
       {!old && <Empty>There is no previous revision to compare with.</Empty>}
-      {undoing.value && (
-        <Undo resource="deployments.apps" name={name} namespace={namespace} revision={0} close={() => (undoing.value = false)} />
-      )}
     </div>
   );
 }

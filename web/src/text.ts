@@ -1,4 +1,4 @@
-// Pure formatting, parsing and diff functions.
+// Pure formatting and parsing functions.
 
 const UNITS: [number, string][] = [
   [86400, "d"],
@@ -66,64 +66,6 @@ export function cores(n: number): string {
 
 export function clock(time: string | number): string {
   return new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-}
-
-// Removes metadata.managedFields from YAML formatted by the API server.
-export function withoutManagedFields(yaml: string): string {
-  const out: string[] = [];
-  let inMetadata = false;
-  let skipping = false;
-  for (const line of yaml.split("\n")) {
-    if (/^\S/.test(line)) {
-      inMetadata = line.startsWith("metadata:");
-      skipping = false;
-    } else if (inMetadata && /^ {2}[^\s-]/.test(line)) {
-      skipping = line.startsWith("  managedFields:");
-    }
-    if (!skipping) out.push(line);
-  }
-  return out.join("\n");
-}
-
-export interface Difference {
-  path: string;
-  before?: unknown;
-  after?: unknown;
-}
-
-const NOISE = ["metadata.managedFields", "metadata.resourceVersion", "metadata.generation", "status"];
-const KEYS = ["name", "key", "type", "port", "containerPort", "mountPath", "ip"];
-
-// Finds a merge key: the first candidate field that is present and unique in all elements.
-function keyOf(list: unknown[]): string {
-  const all = list as Record<string, unknown>[];
-  const known = (key: string) => all.every((x) => x && typeof x === "object" && x[key] !== undefined);
-  return KEYS.find((key) => known(key) && new Set(all.map((x) => x[key])).size === all.length) ?? "";
-}
-
-// Computes a field-level diff, ignoring status and server-managed metadata.
-export function differences(before: unknown, after: unknown, path = "", out: Difference[] = []): Difference[] {
-  if (NOISE.includes(path) || before === after) return out;
-  const isTree = (x: unknown) => x !== null && typeof x === "object";
-  if (!isTree(before) || !isTree(after) || Array.isArray(before) !== Array.isArray(after)) {
-    if (JSON.stringify(before) !== JSON.stringify(after)) out.push({ path, before, after });
-    return out;
-  }
-  if (Array.isArray(before) && Array.isArray(after)) {
-    const key = keyOf([...before]) && keyOf([...after]) === keyOf([...before]) ? keyOf([...before]) : "";
-    const named = (list: unknown[]) =>
-      new Map(list.map((x, i) => [key ? `${key}=${(x as Record<string, unknown>)[key]}` : String(i), x]));
-    const [old, fresh] = [named(before), named(after)];
-    for (const id of new Set([...old.keys(), ...fresh.keys()])) {
-      differences(old.get(id), fresh.get(id), `${path}[${id}]`, out);
-    }
-    return out;
-  }
-  const [old, fresh] = [before as Record<string, unknown>, after as Record<string, unknown>];
-  for (const key of new Set([...Object.keys(old), ...Object.keys(fresh)])) {
-    differences(old[key], fresh[key], path ? `${path}.${key}` : key, out);
-  }
-  return out;
 }
 
 export function short(value: unknown, max = 90): string {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { age, bytes, countOf, differences, pluralTitle, quantity, tails, withoutManagedFields } from "../src/text";
+import { age, bytes, countOf, pluralTitle, quantity, tails } from "../src/text";
 
 test("ages have two units while the first is small", () => {
   const now = Date.parse("2026-12-18T12:00:00Z");
@@ -24,37 +24,6 @@ test("quantities", () => {
   const cases: [string, number][] = [["250m", 0.25], ["2", 2], ["1Gi", 1024 ** 3], ["1.5k", 1500], ["2M", 2_000_000], ["1e3", 1000], ["what", 0]];
   for (const [text, expected] of cases) assert.equal(quantity(text), expected);
   assert.equal(bytes(1536 * 1024), "1.5 MiB");
-});
-
-test("managedFields go, everything else stays", () => {
-  const yaml = `apiVersion: v1
-metadata:
-  labels:
-    managedFields: mine
-  managedFields:
-  - manager: kubectl
-    fieldsV1:
-      f:data: {}
-  name: x
-data:
-  managedFields: kept
-`;
-  const left = withoutManagedFields(yaml);
-  assert.ok(!left.includes("kubectl") && !left.includes("f:data"));
-  assert.ok(left.includes("managedFields: mine") && left.includes("managedFields: kept") && left.includes("  name: x"));
-});
-
-test("differences name list elements and leave out what writes leave behind", () => {
-  const pod = (image: string, generation: number) => ({
-    metadata: { name: "x", generation, resourceVersion: String(generation) },
-    spec: { containers: [{ name: "side", image: "s" }, { name: "web", image }] },
-    status: { generation },
-  });
-  assert.deepEqual(differences(pod("web:1", 1), pod("web:2", 2)), [
-    { path: "spec.containers[name=web].image", before: "web:1", after: "web:2" },
-  ]);
-  assert.deepEqual(differences({ a: [1, 2] }, { a: [1] }), [{ path: "a[1]", before: 2, after: undefined }]);
-  assert.deepEqual(differences({ a: { b: 1 } }, { a: { b: 1 } }), []);
 });
 
 test("names are told apart by their ends", () => {

@@ -7,6 +7,7 @@
 #include <cstdio>
 #include <list>
 
+#include "change_calls.hpp"
 #include "commands.hpp"
 #include "dashboard.hpp"
 #include "open_forwards.hpp"
@@ -16,9 +17,6 @@
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/diagnostics/health.hpp"
 #include "skiff/features/diagnostics/why.hpp"
-#include "skiff/features/history/changed_fields.hpp"
-#include "skiff/features/history/undo.hpp"
-#include "skiff/features/kubectl/manifest_text.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
@@ -45,41 +43,20 @@ struct OpenArguments {
 
 // The arguments of the calls below. Each uses some of them.
 struct CallArguments {
-  std::string resource, ns, name, context, plan, query, text;
+  std::string ns, name, context;
   std::int64_t revision = 0, port = 0;
-  bool service = false, stop = false, dry_run = false;
+  bool service = false, stop = false;
 
   void json_fields(api::JsonFields& f) {
-    f("resource", resource);
     f("namespace", ns);
     f("name", name);
     f("context", context);
-    f("plan", plan);
-    f("query", query);
-    f("text", text);
     f("revision", revision);
     f("port", port);
     f("service", service);
     f("stop", stop);
-    f("dryRun", dry_run);
   }
 };
-
-// Each document of `text`, with what the page needs to send it. It stays text, because the browser
-// would round large numbers.
-Result<Value> split_manifests(std::string_view text) {
-  SKIFF_TRY(const std::vector<Value> documents, kubectl::parse_manifests(text));
-  Value out = Value::array();
-  for (const Value& document : documents) {
-    const api::metav1::PartialObjectMetadata object(document);
-    out.push_back(Value::object({{"apiVersion", object.api_version()},
-                                 {"kind", object.kind()},
-                                 {"name", object.metadata().name()},
-                                 {"namespace", object.metadata().namespace_()},
-                                 {"json", api::to_json(document)}}));
-  }
-  return out;
-}
 
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
@@ -98,9 +75,6 @@ class DashboardBackend {
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "traffic")
       co_return co_await check_traffic_view(env_, client_, request.ns, request.revision);
-    if (name == "history") co_return co_await changes(request.query);
-    if (name == "manifests") co_return split_manifests(request.text);
-    if (name == "undo") co_return co_await undo(std::move(request));
     if (name == "forwards") co_return forwards_.list();
     if (name == "forward") co_return co_await forward(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
@@ -181,26 +155,6 @@ class DashboardBackend {
                              {"unreadable", api::encode_record(workloads.unreadable)}});
   }
 
-  Task<Result<Value>> changes(std::string query) {
-    http::ClientRequest request{
-        .url = "/skiff/v1/history?" + query, .timeout = 1min, .max_body = api::kMaxListBytes};
-    request.headers.add("Skiff-Allow-Stale", "true");  // as for the page's own reads
-    SKIFF_CO_TRY(const Value response,
-                 cmdutil::json_of(co_await client_->request(std::move(request))));
-    co_return history::with_changed_fields(response);
-  }
-
-  Task<Result<Value>> undo(CallArguments request) {
-    history::UndoRequest undo_request{request.resource, request.name,    request.ns,
-                                      request.revision, request.dry_run, request.plan};
-    SKIFF_CO_TRY(const history::UndoReport report,
-                 co_await history::undo(env_, client_->access(), std::move(undo_request)));
-    co_return Value::object({{"text", report.text},
-                             {"changes", report.changes},
-                             {"plan", report.plan},
-                             {"refusals", api::encode_record(report.rejections)}});
-  }
-
   Env env_;
   client::HttpClient* client_;
   std::string scheduler_config_;
@@ -266,8 +220,9 @@ class Dashboards {
     options.address = arguments.address;
     options.port = arguments.port;
     options.cluster = &instance->client;
-    options.handle_call = [this, backend = &instance->backend](std::string name, Value request) {
-      return handle_call(backend, std::move(name), std::move(request));
+    options.handle_call = [this, self = instance.get()](std::string name, Value request) {
+      if (auto call = change_call(env_, &self->client, name, request)) return std::move(*call);
+      return handle_call(&self->backend, std::move(name), std::move(request));
     };
     instance->server = std::make_unique<dashboard::Dashboard>(env_, std::move(options));
     SKIFF_CO_CHECK(instance->server->listen());

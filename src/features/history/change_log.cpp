@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "authors.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
 #include "skiff/controlplane/registry/versions.hpp"
 #include "skiff/lib/base/pacer.hpp"
@@ -41,6 +42,7 @@ StoredChange change_of(const api::ResourcePtr& resource, const store::Record& re
   if (record.author) c.author = *record.author;
   c.resource = resource;
   c.item = record.item;
+  c.previous_revision = record.previous;
   return c;
 }
 
@@ -85,7 +87,10 @@ Task<Result<void>> read_changes(store::Store* store, ResourceRange source, Chang
       continue;
     }
     SKIFF_CO_TRY(const std::vector<store::Record> records, std::move(read));
-    for (const store::Record& r : records) out->add(change_of(source.resource, r));
+    for (const store::Record& r : records) {
+      if (options.users_only && r.author && is_system_author(*r.author)) continue;
+      out->add(change_of(source.resource, r));
+    }
     if (records.size() < batch_size) co_return Result<void>();
     options.after = records.back().item->modified;
   }
@@ -96,26 +101,29 @@ Task<Result<void>> read_changes(store::Store* store, ResourceRange source, Chang
 Task<void> find_previous(store::Store* store, ChangeLog* history) {
   std::vector<StoredChange>& changes = history->changes;
   std::map<std::string, ItemPtr, std::less<>> last;
-  std::vector<std::size_t> first_of_key;
+  std::vector<std::size_t> missing;
   for (std::size_t i = 0; i < changes.size(); ++i) {
     StoredChange& c = changes[i];
-    const auto [known, added] = last.try_emplace(c.item->key);
-    if (added && c.verb != StoredChange::Verb::created) first_of_key.push_back(i);
-    c.previous =
-        std::exchange(known->second, c.verb == StoredChange::Verb::deleted ? nullptr : c.item);
+    const ItemPtr known =
+        std::exchange(last[c.item->key], c.verb == StoredChange::Verb::deleted ? nullptr : c.item);
+    if (c.verb == StoredChange::Verb::created) continue;
+    if (known && known->modified == c.previous_revision) {
+      c.previous = known;
+    } else {
+      missing.push_back(i);
+    }
   }
   std::size_t bytes = 0;
-  for (; !first_of_key.empty() && bytes <= registry::max_page_bytes(); first_of_key.pop_back()) {
-    StoredChange& c = changes[first_of_key.back()];
+  for (; !missing.empty() && bytes <= registry::max_page_bytes(); missing.pop_back()) {
+    StoredChange& c = changes[missing.back()];
     const Result<ItemPtr> before = co_await store->get_at(c.item->key, c.revision - 1);
     if (before) c.previous = *before;
     if (c.previous) bytes += c.previous->value.size();
   }
-  if (first_of_key.empty()) co_return;
+  if (missing.empty()) co_return;
   history->truncated = true;
-  history->complete_after = changes[first_of_key.back()].revision;
-  changes.erase(changes.begin(),
-                changes.begin() + static_cast<std::ptrdiff_t>(first_of_key.back()) + 1);
+  history->complete_after = changes[missing.back()].revision;
+  changes.erase(changes.begin(), changes.begin() + static_cast<std::ptrdiff_t>(missing.back()) + 1);
 }
 
 // An object that cannot be converted keeps the apiVersion in which it was stored. History is most

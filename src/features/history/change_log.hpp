@@ -21,14 +21,16 @@ struct StoredChange {
   WallTime time{};     // zero when not known
   std::string author;  // "USER/FIELD-MANAGER" or "USER"; "" when not known
   api::ResourcePtr resource;
-  ItemPtr item;      // state after the change; the last state if deleted
-  ItemPtr previous;  // state before it; null if created or already compacted
+  ItemPtr item;                    // state after the change; the last state if deleted
+  ItemPtr previous;                // state before it; null if created or already compacted
+  Revision previous_revision = 0;  // of that state; 0 if created
 };
 
 struct ChangeLogOptions {
-  std::size_t limit = 0;  // return only this many of the newest changes; 0: all
-  Revision after = 0;     // exclusive start revision, clamped to the retained history
-  Revision until = 0;     // 0: now
+  std::size_t limit = 0;    // return only this many of the newest changes; 0: all
+  Revision after = 0;       // exclusive start revision, clamped to the retained history
+  Revision until = 0;       // 0: now
+  bool users_only = false;  // leave out the changes by system components, before `limit` applies
 };
 
 struct ChangeLog {

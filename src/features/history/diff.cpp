@@ -17,13 +17,6 @@ constexpr std::array<std::string_view, 10> kMergeKeys = {
     "type", "topologyKey", "uid",           "ip",   "host"};
 constexpr std::size_t kMaxValueBytes = 120;
 
-// Returns the value of `field` that identifies `element` in its list, or "" if it has none.
-std::string merge_key_value(const Value& element, std::string_view field) {
-  const Value* v = element.find(field);
-  if (v == nullptr) return "";
-  return v->is_string() ? v->as_string() : api::to_json(*v);
-}
-
 bool is_merge_key(const Value& list, std::string_view field) {
   std::set<std::string> seen;
   for (const Value& element : list.items()) {
@@ -33,26 +26,11 @@ bool is_merge_key(const Value& list, std::string_view field) {
   return true;
 }
 
-// Returns the field that uniquely identifies the elements of both lists, or "".
-std::string_view find_merge_key(const Value& a, const Value& b) {
-  for (const std::string_view field : kMergeKeys) {
-    if (is_merge_key(a, field) && is_merge_key(b, field)) return field;
-  }
-  return "";
-}
-
 const Value* find_element(const Value& list, std::string_view field, const std::string& id) {
   for (const Value& element : list.items()) {
     if (merge_key_value(element, field) == id) return &element;
   }
   return nullptr;
-}
-
-std::string member_path(const std::string& path, std::string_view name) {
-  if (name.find_first_of("./[]\" ") != std::string_view::npos) {
-    return path + "[\"" + std::string(name) + "\"]";
-  }
-  return path.empty() ? std::string(name) : path + "." + std::string(name);
 }
 
 void compare(const std::string& path, const Value* a, const Value* b, std::vector<Difference>& out);
@@ -69,7 +47,7 @@ void compare_objects(const std::string& path, const Value& a, const Value& b,
 
 void compare_lists(const std::string& path, const Value& a, const Value& b,
                    std::vector<Difference>& out) {
-  const std::string_view field = find_merge_key(a, b);
+  const std::string_view field = find_merge_key({&a, &b});
   if (field.empty()) {
     const std::size_t longest = std::max(a.items().size(), b.items().size());
     for (std::size_t i = 0; i < longest; ++i) {
@@ -78,16 +56,14 @@ void compare_lists(const std::string& path, const Value& a, const Value& b,
     }
     return;
   }
-  const auto element_path = [&](const std::string& id) {
-    return path + "[" + std::string(field) + "=" + id + "]";
-  };
   for (const Value& element : a.items()) {
     const std::string id = merge_key_value(element, field);
-    compare(element_path(id), &element, find_element(b, field, id), out);
+    compare(element_path(path, field, id), &element, find_element(b, field, id), out);
   }
   for (const Value& element : b.items()) {
     const std::string id = merge_key_value(element, field);
-    if (find_element(a, field, id) == nullptr) compare(element_path(id), nullptr, &element, out);
+    if (find_element(a, field, id) == nullptr)
+      compare(element_path(path, field, id), nullptr, &element, out);
   }
 }
 
@@ -109,11 +85,13 @@ void compare(const std::string& path, const Value* a, const Value* b,
   out.push_back({path, a, b});
 }
 
+std::string hidden_text(const Value& v) {
+  return fmt::format("({} characters, not shown)",
+                     v.is_string() ? v.as_string().size() : api::to_json(v).size());
+}
+
 std::string value_text(const Value& v, bool hidden) {
-  if (hidden) {
-    return fmt::format("({} characters, not shown)",
-                       v.is_string() ? v.as_string().size() : api::to_json(v).size());
-  }
+  if (hidden) return hidden_text(v);
   std::string text = api::to_json(v);
   if (text.size() <= kMaxValueBytes) return text;
   std::size_t end = kMaxValueBytes;
@@ -122,6 +100,31 @@ std::string value_text(const Value& v, bool hidden) {
 }
 
 }  // namespace
+
+std::string merge_key_value(const Value& element, std::string_view field) {
+  const Value* v = element.find(field);
+  if (v == nullptr) return "";
+  return v->is_string() ? v->as_string() : api::to_json(*v);
+}
+
+std::string_view find_merge_key(std::initializer_list<const Value*> lists) {
+  for (const std::string_view field : kMergeKeys) {
+    const auto has_key = [&](const Value* list) { return is_merge_key(*list, field); };
+    if (std::ranges::all_of(lists, has_key)) return field;
+  }
+  return "";
+}
+
+std::string member_path(const std::string& path, std::string_view name) {
+  if (name.find_first_of("./[]\" ") != std::string_view::npos) {
+    return path + "[\"" + std::string(name) + "\"]";
+  }
+  return path.empty() ? std::string(name) : path + "." + std::string(name);
+}
+
+std::string element_path(const std::string& path, std::string_view field, std::string_view id) {
+  return fmt::format("{}[{}={}]", path, field, id);
+}
 
 std::vector<Difference> differences(const Value& before, const Value& after) {
   std::vector<Difference> out;
@@ -143,6 +146,19 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret) {
              value_text(*d.after, hidden);
     }
     out += one_line(line) + "\n";
+  }
+  return out;
+}
+
+std::vector<ShownField> shown_fields(const Value& before, const Value& after, bool secret) {
+  std::vector<ShownField> out;
+  for (const Difference& d : differences(before, after)) {
+    const auto text = [&](const Value* v) -> std::optional<std::string> {
+      if (v == nullptr) return std::nullopt;
+      if (secret && is_confidential(d.path)) return hidden_text(*v);
+      return v->as_string().empty() ? api::to_json(*v) : std::string(v->as_string());
+    };
+    out.push_back({d.path, text(d.before), text(d.after)});
   }
   return out;
 }

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/features/history/fields.hpp"
 
 namespace skiff::history {
 
@@ -21,6 +21,14 @@ std::vector<Difference> differences(const api::Value&& before, const api::Value&
 std::vector<Difference> differences(const api::Value& before, const api::Value&& after) = delete;
 std::vector<Difference> differences(const api::Value&& before, const api::Value&& after) = delete;
 
+// The field that uniquely identifies the elements in each of the lists, or "".
+std::string_view find_merge_key(std::initializer_list<const api::Value*> lists);
+// The value of `field` that identifies `element` in its list, or "" if it has none.
+std::string merge_key_value(const api::Value& element, std::string_view field);
+// The paths of an object's member and of a list's element, as in a Difference.
+std::string member_path(const std::string& path, std::string_view name);
+std::string element_path(const std::string& path, std::string_view field, std::string_view id);
+
 // Prints one line per difference, like "  spec.replicas: 1 -> 3" with a Unicode arrow. Long values
 // are truncated. With `secret`, only the lengths of confidential values are shown.
 std::string diff_text(const std::vector<Difference>& differences, bool secret);
@@ -32,9 +40,6 @@ inline constexpr const char* kHiddenValue = "(secret)";
 // `secret` with kHiddenValue for each value of its data and annotations.
 api::Value with_hidden_values(api::Value secret);
 
-// `document` without server-managed fields: managedFields, resourceVersion, generation, selfLink,
-// and status.
-api::Value without_status_and_versions(api::Value document);
 // What is shown of a new object, as a difference from an empty one.
 api::Value without_type_and_metadata(api::Value document);
 

@@ -62,19 +62,13 @@ std::string short_time(const std::string& time) {
 // Formats the diff of a change, without status and system metadata unless `show_all`. Returns ""
 // for a change that is listed without a diff, and nullopt if nothing else changed.
 std::optional<std::string> changes_text(const Change& c, bool show_all) {
-  const bool secret = c.resource->is("", "secrets");
-  const Value after = show_all ? c.object : without_status_and_versions(c.object);
-  if (c.verb == "deleted" || c.verb == "kept") return "";
-  if (c.verb == "created") {
-    const Value content = without_type_and_metadata(after);
-    const Value empty = Value::object();
-    return diff_text(differences(empty, content), secret);
-  }
-  if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
-  const Value before = show_all ? c.previous : without_status_and_versions(c.previous);
-  const auto found = differences(before, after);
-  if (found.empty()) return std::nullopt;
-  return diff_text(found, secret);
+  if (c.verb == "modified" && c.previous.is_null())
+    return "  (the previous version has been compacted)\n";
+  const std::optional<ComparedStates> states = compared_states(c, show_all);
+  if (!states) return "";
+  const auto found = differences(states->before, states->after);
+  if (found.empty() && c.verb == "modified") return std::nullopt;
+  return diff_text(found, c.resource->is("", "secrets"));
 }
 
 std::string name_of(const Change& c, bool with_namespace) {
@@ -100,8 +94,7 @@ class DiffListing {
         users_first_ && is_by_system_component(c) ? by_controllers_ : preferred_;
     if (is_full(blocks)) return true;
     const bool requests_deletion = c.verb == "modified" && starts_deletion(c);
-    const auto text =
-        requests_deletion ? std::optional(std::string()) : changes_text(c, options_.show_all);
+    const auto text = changes_text(c, options_.show_all);
     if (!text) return true;
     std::string heading = fmt::format("revision {}  {}", c.revision, short_time(c.time));
     heading +=

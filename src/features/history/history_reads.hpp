@@ -33,8 +33,15 @@ struct Change {
 bool is_by_system_component(const Change& change);
 // Whether the change set the deletionTimestamp.
 bool starts_deletion(const Change& change);
-// Sets each missing `previous` to the state after the object's preceding change in the list.
-void link_previous_states(std::vector<Change>& changes);
+
+// The documents whose differences are shown for a change.
+struct ComparedStates {
+  api::Value before;
+  api::Value after;
+};
+// Without status and system metadata, unless `show_all`. Returns nullopt for a deletion, and if the
+// previous state is not known.
+std::optional<ComparedStates> compared_states(const Change& change, bool show_all);
 
 struct History {
   std::vector<Change> changes;  // oldest first
@@ -53,16 +60,29 @@ struct History {
 struct HistoryPage {
   std::int64_t limit = 0;
   std::int64_t after = 0;
-  std::int64_t until = 0;  // 0: now
+  std::int64_t until = 0;   // 0: now
+  bool users_only = false;  // the server may leave out the changes by system components
 };
+// The request for the history of an object or a resource, or without one of a namespace or the
+// cluster.
+std::string history_path(const client::Ref& subject, HistoryPage page);
+// Leaves `resource` null in each change.
+Result<History> decode_history(const api::Value& response);
+
 // `named.resource` null: everything in the session's namespace or, with --all-namespaces, in the
 // cluster.
 Task<Result<History>> fetch_history(Session* session, NamedResource named, HistoryPage page);
 
-// Calls `visit` with the changes of `named`, newest first, until it returns false. The changes in a
-// namespace include those of the Namespace itself. Returns the oldest revision that can be read.
+using HistoryFetch = std::function<Task<Result<History>>(client::Ref subject, HistoryPage page)>;
+using ChangeVisitor = std::function<bool(const Change&)>;
+// Calls `visit` with the changes of `subject` in `range`, newest first, until it returns false. The
+// changes in a namespace include those of the Namespace itself. Returns the oldest revision that
+// can be read.
+Task<Result<std::int64_t>> walk_history(HistoryFetch fetch, client::Ref subject, HistoryPage range,
+                                        ChangeVisitor visit);
+// The same for the whole history of `named`.
 Task<Result<std::int64_t>> visit_history(Session* session, NamedResource named,
-                                         std::function<bool(const Change&)> visit);
+                                         ChangeVisitor visit);
 
 // Says that the history up to revision `compacted` is gone, and why, as a clause that starts with
 // "; ". Empty if the history is complete.

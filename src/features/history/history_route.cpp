@@ -1,7 +1,6 @@
 #include "history_route.hpp"
 
 #include <map>
-#include <set>
 
 #include "change_log.hpp"
 #include "history_reads.hpp"
@@ -150,6 +149,9 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
   options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
   SKIFF_CO_TRY(options.after, query_number(q, "after", 0));
   SKIFF_CO_TRY(options.until, query_number(q, "until", 0));
+  options.users_only = q.get("authors") == "users";
+  if (!options.users_only && !q.get("authors").empty())
+    co_return bad_request("authors: expected \"users\"");
   const auto lock = co_await read_mutex->lock();
   if (memory_pressure() >= Pressure::critical) co_return low_memory_error();
   SKIFF_CO_TRY(const Revision oldest_visible, co_await call->visible_after());
@@ -166,11 +168,11 @@ Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex
       api::record_json(History{{}, found.revision, found.compacted, found.complete_after});
   out.resize(out.rfind(']'));
   const bool identity_only = q.get("objects") == "heads";
-  std::set<std::string_view> seen;  // objects whose previous change is in the response
+  std::map<std::string_view, Revision> seen;  // the last change of each object in the response
   for (const StoredChange& change : found.changes) {
     if (out.back() != '[') out += ',';
-    append_change(out, change, change.previous && !seen.contains(change.item->key), identity_only);
-    seen.insert(change.item->key);
+    const Revision last = std::exchange(seen[change.item->key], change.revision);
+    append_change(out, change, change.previous && last != change.previous_revision, identity_only);
   }
   out += "]}";
   call->respond(apiserver::json_text_response(std::move(out)));

@@ -146,6 +146,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   Request request{.verb = "undo", .ns = undo_request.ns};
   UndoOptions options;
   options.to_revision = undo_request.to_revision;
+  options.keep_later = undo_request.keep_later;
   options.plan = undo_request.plan;
   if (!undo_request.resource.empty())
     request.arguments = {undo_request.resource, undo_request.name};

@@ -7,6 +7,7 @@
 #include "restore_removals.hpp"
 #include "restore_volumes.hpp"
 #include "restore_writes.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/rbac.hpp"
@@ -256,16 +257,46 @@ Task<Result<void>> plan_recreation(Session* s, RestoreStep owner_step, UndoPlan*
   co_return co_await plan_owners(s, dependents.surviving, &omitted, plan);
 }
 
+// Reverts the change that followed `state`, and keeps the later ones.
+Task<Result<EarlierState>> without_next_change(Session* s, NamedResource named, EarlierState state,
+                                               const Value* live) {
+  const api::Resource& r = *named.resource;
+  const std::string name = shown_name(r, named.name.value());
+  if (ObjectView(*live).uid() != ObjectView(state.earlier.object).uid())
+    co_return bad_request(name + " has been deleted since; restore one of its versions instead");
+  SKIFF_CO_TRY(const EarlierState next,
+               co_await find_earlier_state(s, named, {.to_revision = state.revision + 1}, true));
+  if (equal_in_restorable_fields(r, next.earlier.object, *live)) co_return state;
+  Value reverted = restorable_fields(r, state.earlier.object);
+  const Value changed = restorable_fields(r, next.earlier.object);
+  // Every kubectl apply rewrites this annotation, so the latest one stays.
+  constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+  if (const auto annotations = ObjectView(changed).annotations();
+      annotations.contains(kLastApplied)) {
+    api::edit<api::commonv1::Object>(reverted).metadata().annotations().set(
+        kLastApplied, annotations[kLastApplied]);
+  }
+  Merged merged = merge_changes(changed, reverted, *live);
+  if (!merged.conflicts.empty()) {
+    co_return bad_request(
+        fmt::format("a later change to {} has also changed {}; restore one of its versions instead",
+                    name, join(merged.conflicts, ", ")));
+  }
+  co_return EarlierState{{&r, std::move(merged.document)}, 0};  // no revision had this state
+}
+
 Task<Result<void>> plan_object(Session* s, UndoOptions options, NamedResource named,
                                UndoPlan* plan) {
   const api::Resource& r = *named.resource;
   const std::string& name = named.name.value();
   plan->subject = shown_name(r, name);
   SKIFF_CO_TRY(const Value live, co_await read_document(s, client::path_of(s->ref_of(r, name))));
-  SKIFF_CO_TRY(const EarlierState state,
-               co_await find_earlier_state(s, named, options, !live.is_null()));
+  SKIFF_CO_TRY(EarlierState state, co_await find_earlier_state(s, named, options, !live.is_null()));
   if (ObjectView(live).deleting()) {
     co_return bad_request(plan->subject + " is being deleted; retry once the deletion completes");
+  }
+  if (options.keep_later) {
+    SKIFF_CO_TRY(state, co_await without_next_change(s, named, state, &live));
   }
   plan->revision = state.revision;
   const Value& earlier = state.earlier.object;

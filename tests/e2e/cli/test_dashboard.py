@@ -271,16 +271,6 @@ def test_undo_needs_the_plan_of_its_preview(api, page):
     assert api.find("configmap", "shown") and api.find("secret", "later")
 
 
-@pytest.mark.full
-def test_writes_are_as_shown_and_secrets_are_hidden(server, page, browse):
-    server.api.create_namespace("desk").wait("configmap", "kube-root-ca.crt")
-    for word in "marlin", "swordfish":
-        metadata = {"annotations": {"example.com/copy": word}}
-        secret = manifest("Secret", "login", metadata=metadata, stringData={"word": word})
-        server.kubectl("apply", "-n", "desk", "-f", "-", input=json.dumps(secret))
-    browse(page, "writes")
-
-
 def install_chart(server, shop):
     """Two revisions by the real Helm, and a record that it did not write."""
     chart = sandbox.directory()

@@ -1,8 +1,7 @@
 // A tour of every view in one tab: flows.mjs CHROMIUM SHOTS LINK. Exit code 1 when a flow fails; its screenshot is in SHOTS.
-// A further argument: only flows whose names hold it, after the first; or "reader", "routes", "writes" or "local".
+// A further argument: only flows whose names hold it, after the first; or "reader", "routes" or "local".
 import assert from "node:assert/strict";
 import { launch, openTab } from "./harness.mjs";
-import { writeFlows } from "./write_flows.mjs";
 
 const [executablePath, shots, link, only = ""] = process.argv.slice(2);
 const chromium = await launch(executablePath);
@@ -91,7 +90,7 @@ const flows = {
     await page.locator(".cm-deletedChunk", { hasText: "red" }).waitFor();
     await page.locator(".cm-changedLine", { hasText: "blue" }).waitFor();
     await page.getByRole("button", { name: "Apply" }).click();
-    await see("settings was updated.");
+    await see("ConfigMap settings in shop was updated.");
   },
 
   async "new objects, and refusals in the server's words"() {
@@ -110,7 +109,6 @@ const flows = {
     await page.getByRole("link", { name: "History", exact: true }).last().click();
     const change = page.locator("article", { hasText: "spec.replicas" }).filter({ hasText: "modified" }).first();
     await change.locator("ins", { hasText: "5" }).waitFor();
-    await change.hover();
     await change.getByRole("button", { name: "Undo this" }).click();
     await page.locator(".plan", { hasText: "spec.replicas" }).waitFor();
     await confirm("Undo");
@@ -126,7 +124,7 @@ const flows = {
     const backToRed = async () => {
       await slider.focus();
       for (let red = false; !red; ) {
-        const listed = page.waitForResponse(/configmaps\?.*resourceVersionMatch=Exact/);
+        const listed = page.waitForResponse((r) => /configmaps\?.*resourceVersionMatch=Exact/.test(r.url()) && !r.request().headers().accept.includes("Table"));
         await page.keyboard.press("ArrowLeft");
         red = (await (await listed).json()).items[0].data.colour === "red";
       }
@@ -252,15 +250,16 @@ const flows = {
     await open("list/core/nodes");
     await page.locator(".rows .row").first().click();
     await page.getByRole("button", { name: "Cordon" }).click();
+    await confirm("Cordon");
     await page.getByRole("button", { name: "Uncordon" }).waitFor();
     await open("overview");
     await page.locator(".problem", { hasText: "is cordoned" }).click();
     await page.getByRole("button", { name: "Uncordon" }).click();
+    await confirm("Uncordon");
     await see("was uncordoned");
     await open("history");
     const change = page.locator("article", { hasText: "Namespace gone" }).first();
     await change.locator(".state", { hasText: "deleted" }).waitFor();
-    await change.hover();
     await change.getByRole("button", { name: "Undo this" }).click();
     await page.locator(".plan", { hasText: "configmap/kept recreated" }).waitFor();
     await confirm("Undo");
@@ -305,10 +304,10 @@ const flows = {
     await tabTo(main.getByRole("button", { name: "Delete" }));
     await audit("selection");
     await page.keyboard.press("Enter");
-    await page.locator("dialog", { hasText: /Delete 3 ConfigMaps\?[\s\S]*batch-a\s+details\/batch-c\s+details\/batch-kept/i }).waitFor();
+    await page.locator("dialog", { hasText: /Delete 3 ConfigMaps in details\?.*batch-a.*details\/batch-c.*details\/batch-kept: .*it must stay/s }).waitFor();
     await tabTo(page.locator("dialog").getByRole("button", { name: "Delete" }));
     await page.keyboard.press("Enter");
-    await page.locator("dialog", { hasText: /1 of 3 failed[\s\S]*details\/batch-kept: .*it must stay/ }).waitFor();
+    await page.locator("dialog", { hasText: /batch-c: deleted.*details\/batch-kept: .*it must stay.*1 of 3 failed/s }).waitFor();
     await listed("batch-b", "batch-kept");
     await audit("dialog");
     await page.keyboard.press("Escape");
@@ -334,7 +333,8 @@ const flows = {
     await listed("first", "second", "third");
     for (const name of ["first", "third"]) await page.getByLabel("Select " + name).click();
     await page.getByRole("button", { name: "Restart" }).click();
-    await see("Rolling restart of 2 Deployments started.");
+    await confirm("Restart");
+    await see("2 Deployments in details were restarted.");
     await open("list/core/pods");
     await page.getByLabel("Select configured").click();
     await page.getByRole("link", { name: "Logs of 1 pod" }).click();
@@ -418,8 +418,7 @@ const asReader = {
     await see("secrets is forbidden");
     await open("object/apps/deployments/shop/web");
     await page.getByRole("button", { name: "Scale" }).click();
-    await page.locator("dialog").getByRole("button", { name: "Scale" }).click();
-    await see("cannot patch resource");
+    await see('resource "deployments/scale"');
     await page.getByRole("button", { name: "Cancel" }).click();
     await open("helm");
     await see("secrets is forbidden");
@@ -474,8 +473,7 @@ const ofLocalClusters = {
 };
 
 let failed = 0;
-const ofWrites = writeFlows({ page, link, open, see, confirm });
-const chosen = Object.entries({ reader: asReader, routes: ofRoutes, writes: ofWrites, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
+const chosen = Object.entries({ reader: asReader, routes: ofRoutes, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
 for (const [name, flow] of chosen) {
   const failure = await tour.attempt(name, flow);
   if (failure) failed++;

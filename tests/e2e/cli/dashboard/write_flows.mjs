@@ -1,94 +1,405 @@
-// The flows of test_dashboard_writes.py, in the namespace "desk". Each name contains "writes", which selects it in flows.mjs.
+// The flows of test_dashboard_writes.py.
 import assert from "node:assert/strict";
 
-const MAPS = "/api/v1/namespaces/desk/configmaps";
-const VALUES = /marlin|bWFybGlu|swordfish|c3dvcmRmaXNo/;
+const SECRET_VALUES = /marlin|bWFybGlu|swordfish|c3dvcmRmaXNo/;
+const READ = ["get", "list", "watch"];
 
-export function writeFlows({ page, link, open, see, confirm }) {
-  // A request from outside the page's code. Returns the body.
-  const api = (path, method = "GET", body = undefined) =>
-    page.evaluate(
-      async (options) => {
-        const headers = { Authorization: "Bearer " + globalThis.sessionStorage.getItem("skiff.token"), "Content-Type": "application/json" };
-        return (await fetch(options.path, { ...options, headers })).json();
-      },
-      { path, method, body: JSON.stringify(body) },
-    );
-  const button = (name) => page.getByRole("button", { name, exact: true });
-  const undoButton = page.locator("dialog").getByRole("button", { name: "Undo" });
-  const hidesValues = async () => assert.doesNotMatch(await page.content(), VALUES);
+const configMap = (name, data = {}) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name }, data });
+const dataOf = async ({ api }, name) => (await api.get("configmap", name)).data;
+const replicasOf = async ({ api }, name) => (await api.get("deployment", name)).spec.replicas;
+const inDialog = ({ page }, text) => page.locator("dialog", { hasText: text }).waitFor();
+const dialogButton = ({ page }, name) => page.locator("dialog").getByRole("button", { name, exact: true });
+const select = ({ page, namespace }, name = namespace) => page.getByLabel("Namespace", { exact: true }).selectOption(name);
+const editorLine = ({ page }, text) => page.locator(".cm-line", { hasText: text }).filter({ visible: true }).first();
+const revisions = ({ page }) => page.locator("article").evaluateAll((all) => all.map((a) => Number(a.dataset.revision)));
 
-  async function createFrom(text) {
-    await open("overview");
-    await see("Needs attention");
-    await open("new");
-    await page.locator(".cm-content").click();
-    await page.keyboard.insertText(text);
-    await page.locator(".editor button.primary").click();
-  }
-
-  return {
-    async "writes begin with a session"() {
-      await page.goto(link);
-      await page.getByLabel("Namespace").selectOption("desk");
-    },
-
-    async "an undo writes only what it has shown"() {
-      await api(MAPS, "POST", { metadata: { name: "kept" } });
-      await api(MAPS, "POST", { metadata: { name: "shown" } });
-      await open("history");
-      const change = page.locator("article", { hasText: "ConfigMap kept" });
-      await change.hover();
-      await change.getByRole("button", { name: "View" }).click();
-      const held = new Promise((resolve) => page.route("**/page/undo", resolve, { times: 1 }));
-      await button("Undo desk to here").click();
-      const preview = await held;
-      assert.ok(await undoButton.isDisabled(), "the button works while the preview runs");
-      await preview.fulfill({ status: 503, body: "the preview failed" });
-      await see("the preview failed");
-      assert.ok(await undoButton.isDisabled(), "the button works without a preview");
-      await button("Cancel").click();
-      await button("Undo desk to here").click();
-      await page.locator(".plan", { hasText: "configmap/shown deleted" }).waitFor();
-      await api(MAPS, "POST", { metadata: { name: "late" } });
-      await undoButton.click();
-      await page.locator(".plan", { hasText: "configmap/late deleted" }).waitFor();
-      for (const name of ["shown", "late"]) assert.equal((await api(`${MAPS}/${name}`)).kind, "ConfigMap");
-      await confirm("Undo");
-      for (const name of ["shown", "late"]) assert.equal((await api(`${MAPS}/${name}`)).code, 404);
-    },
-
-    async "New object writes only new objects"() {
-      await createFrom(JSON.stringify({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: "app" }, data: { a: "1" } }));
-      await see("ConfigMap app in desk: created");
-      const yaml = (name) => `{apiVersion: v1, kind: ConfigMap, metadata: {name: ${name}}, data: {b: x}}\n`;
-      await createFrom(["first", "app", "last"].map(yaml).join("---\n"));
-      await see("ConfigMap last in desk: created");
-      assert.match(await page.locator(".results").innerText(), /first in desk: created\s+ConfigMap app in desk: .*already exists/);
-      assert.deepEqual((await api(MAPS + "/app")).data, { a: "1" });
-    },
-
-    async "no view writes out a Secret unasked"() {
-      for (const [address, text] of [
-        ["history", "last-applied-configuration"],
-        ["object/core/secrets/desk/login", "example.com/copy"],
-        ["object/core/secrets/desk/login/history", "last-applied-configuration"],
-      ]) {
-        await open(address);
-        await see(text);
-        await hidesValues();
-      }
-      const change = page.locator("article", { hasText: "modified" });
-      await change.hover();
-      await change.getByRole("button", { name: "Undo this" }).click();
-      await page.locator(".plan", { hasText: "data.word" }).waitFor();
-      await hidesValues();
-      await button("Cancel").click();
-      await open("object/core/secrets/desk/login/yaml");
-      await page.locator(".editor").getByRole("button", { name: "Show" }).waitFor();
-      await hidesValues();
-      await button("Show").click();
-      await see("c3dvcmRmaXNo");
-    },
-  };
+// Opens an object's YAML, and replaces the line that has `old`.
+async function edit(t, resource, name, old, text) {
+  await t.open(`object/${resource}/${t.namespace}/${name}/yaml`);
+  await editorLine(t, old).click();
+  for (const key of ["End", "Shift+Home"]) await t.page.keyboard.press(key);
+  await t.page.keyboard.insertText(text);
+  await t.see("Unapplied changes.");
 }
+
+async function reviewAndApply(t) {
+  await t.button("Review").click();
+  await t.button("Apply").click();
+  await t.see("was updated.");
+}
+
+async function typeNewObject(t, text) {
+  await t.open("new");
+  await t.see("Enter manifests");
+  await t.page.locator(".cm-content").click();
+  await t.page.keyboard.press("Control+a");
+  await t.page.keyboard.insertText(text);
+}
+
+// The error names the line that the editor marks, and that line has `text`.
+async function refusedAt(t, sentence, text) {
+  const error = t.page.locator(".error-message", { hasText: sentence });
+  const line = Number(/Line (\d+)/.exec(await error.innerText())[1]);
+  await t.page.locator(".problem-line", { hasText: text }).waitFor();
+  assert.ok((await t.page.locator(".cm-line").nth(line - 1).innerText()).includes(text));
+}
+
+async function selectRows(t, list, ...names) {
+  await select(t);
+  await t.open("list/" + list);
+  for (const name of names) await t.page.getByLabel("Select " + name).click();
+}
+
+export const flows = {
+  async "an edit is carried onto the latest version"(t) {
+    const { api, button, see, page } = t;
+    await t.test.deploy("web", 2);
+    await edit(t, "apps/deployments", "web", "  replicas: 2", "replicas: 3");
+    await api.patch("deployment", "web", { metadata: { labels: { first: "x" } } });
+    await button("Review").click();
+    await page.locator(".cm-changedLine", { hasText: "replicas: 3" }).waitFor();
+    assert.equal(await page.locator(".cm-deletedChunk").innerText(), "  replicas: 2");
+    await api.patch("deployment", "web", { metadata: { labels: { second: "x" } } });
+    await button("Apply").click();
+    await see("has changed since your review");
+    assert.equal(await replicasOf(t, "web"), 2);
+    // A change of status needs no new review.
+    await api.patch("deployment", "web", { status: { collisionCount: 1 } }, { subresource: "status" });
+    await button("Apply").dblclick();
+    await see(`Deployment web in ${t.namespace} was updated.`);
+    const { spec, metadata } = await api.get("deployment", "web");
+    assert.deepEqual([spec.replicas, metadata.labels.first, metadata.labels.second], [3, "x", "x"]);
+  },
+
+  async "a conflict is shown side by side"(t) {
+    const { api, button, page } = t;
+    await api.create(configMap("app", { colour: "red", size: "small" }));
+    for (const [old, mine, theirs, choice, kept] of [
+      ["red", "blue", "green", "Keep mine", "blue"],
+      ["blue", "pink", "grey", "Keep theirs", "grey"],
+    ]) {
+      await edit(t, "core/configmaps", "app", "colour: " + old, `colour: ${mine}\n  ${mine}: added`);
+      await api.patch("configmap", "app", { data: { colour: theirs, size: theirs } });
+      await button("Review").click();
+      await t.see("Someone else has also changed data.colour.");
+      await page.locator(".cm-merge-a .cm-changedLine", { hasText: theirs }).waitFor();
+      await page.locator(".cm-merge-b .cm-changedLine", { hasText: mine }).waitFor();
+      if (old === "red") await t.audit("conflict");
+      await button(choice).click();
+      await button("Apply").click();
+      await t.see("You can review");
+      const data = await dataOf(t, "app");
+      assert.deepEqual([data.colour, data.size, data[mine]], [kept, theirs, "added"]);
+    }
+  },
+
+  async "bad YAML is refused at its line"(t) {
+    await t.api.create(configMap("app", { a: "one" }));
+    for (const [text, sentence, line] of [
+      ["kind: ConfigMap\nimutable: true", "The field imutable is unknown.", "imutable"],
+      ["kind: ConfigMap\nimmutable: maybe", "The field immutable needs the type bool, not string.", "maybe"],
+      ["kind: ConfigMap\nkind: Secret", "This field appears twice.", "Secret"],
+      ["kind: ConfigMap\nbinaryData:\n  a b: eA==", "Invalid value", "a b"],
+      ["kind: ConfigMap\nx: y: z", "The YAML is not valid", "x: y: z"],
+    ]) {
+      await edit(t, "core/configmaps", "app", "kind: ConfigMap", text);
+      await t.button("Review").click();
+      await refusedAt(t, sentence, line);
+      await t.button("Discard").click();
+    }
+  },
+
+  async "unsaved text outlasts tabs, a reload, the timeline, an outage and the login"(t) {
+    const { page, button, cluster } = t;
+    await t.api.create(configMap("app", { colour: "red" }));
+    await edit(t, "core/configmaps", "app", "colour: red", "colour: blue");
+    const kept = () => editorLine(t, "colour: blue").waitFor();
+    await t.main.getByRole("link", { name: "Summary" }).click();
+    await page.getByRole("link", { name: "Open the editor" }).click();
+    await kept();
+    const questions = [];
+    page.on("dialog", (dialog) => (questions.push(dialog.type()), dialog.accept()));
+    await page.reload();
+    await kept();
+    assert.deepEqual(questions, ["beforeunload"]);
+    await page.getByRole("slider").press("ArrowLeft");
+    await editorLine(t, "colour: red").waitFor();
+    await button("Back to now").click();
+    await kept();
+    await cluster.stop();
+    await button("Review").click();
+    await t.see("Nothing was changed.");
+    await cluster.start();
+    const link = await cluster.start_open();
+    await page.reload();
+    await button("Show the text").click();
+    assert.match(await page.getByLabel("Unapplied text").inputValue(), /colour: blue/);
+    await t.logIn(link);
+    await t.open(`object/core/configmaps/${t.namespace}/app/yaml`);
+    await reviewAndApply(t);
+    assert.deepEqual(await dataOf(t, "app"), { colour: "blue" });
+    await t.open("history");
+    await t.see("modified");
+    assert.equal(await page.locator(".draft").count(), 0);
+  },
+
+  async "an edit outlasts its object"(t) {
+    const { api, button } = t;
+    await api.create(configMap("app", { colour: "red" }));
+    await edit(t, "core/configmaps", "app", "colour: red", "colour: blue");
+    await button("Review").click();
+    await button("Apply").waitFor();
+    await api.delete("configmap", "app");
+    await api.create(configMap("app", { colour: "red", other: "new" }));
+    await button("Apply").click();
+    await t.see("another object has taken its name");
+    assert.deepEqual(await dataOf(t, "app"), { colour: "red", other: "new" });
+    await button("Continue editing").click();
+    await api.delete("configmap", "app");
+    await button("Review").click();
+    await button("Continue as a new object").click();
+    await button("Create").click();
+    await t.see(": created");
+    assert.deepEqual(await dataOf(t, "app"), { colour: "blue" });
+  },
+
+  async "New object creates only new objects, and each once"(t) {
+    const { api, button, namespace } = t;
+    await select(t);
+    await typeNewObject(t, JSON.stringify(configMap("app", { a: "1" })));
+    await button("Create").click();
+    await t.see(`ConfigMap app in ${namespace}: created`);
+    const yaml = (metadata, field = "data") => `apiVersion: v1\nkind: ConfigMap\nmetadata: {${metadata}}\n${field}: {b: x}\n`;
+    await typeNewObject(t, [yaml("generateName: made-"), yaml("name: app"), yaml("name: last", "dta")].join("---\n"));
+    await button("Create").dblclick();
+    await refusedAt(t, "The field dta is unknown.", "dta");
+    assert.match(await t.page.locator(".results").innerText(), /made-\w+ in \S+ created\s+ConfigMap app in .*already exists/);
+    await button("Create").click();
+    await t.see("created earlier");
+    assert.equal((await api.names("configmap")).filter((name) => name.startsWith("made-")).length, 1);
+    assert.deepEqual(await dataOf(t, "app"), { a: "1" });
+  },
+
+  async "a new kind is created and edited, and keeps its large numbers"(t) {
+    const { api } = t;
+    await select(t);
+    await typeNewObject(t, "{apiVersion: writes.example/v1, kind: Meter, metadata: {name: m}, spec: {count: 9007199254740993, unit: metre}}");
+    const schema = { openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true } };
+    const spec = { group: "writes.example", scope: "Namespaced", names: { plural: "meters", kind: "Meter" }, versions: [{ name: "v1", served: true, storage: true, schema }] };
+    await api.create({ apiVersion: "apiextensions.k8s.io/v1", kind: "CustomResourceDefinition", metadata: { name: "meters.writes.example" }, spec });
+    await api.wait_condition("crd", "meters.writes.example", "Established");
+    await t.button("Create").click();
+    await t.see(": created");
+    await edit(t, "writes.example/meters", "m", "unit: metre", "unit: foot");
+    await reviewAndApply(t);
+    assert.match(await t.cluster.kubectl("get", "meter", "m", "-o", "yaml"), /count: 9007199254740993\s+unit: foot/);
+    await api.delete("crd", "meters.writes.example");
+  },
+
+  async "Scale starts from the current numbers, and scales only from those"(t) {
+    const { api, page, namespace } = t;
+    await t.test.deploy("first", 2);
+    await t.test.deploy("second", 3);
+    await selectRows(t, "apps/deployments", "first", "second");
+    await t.button("Scale").click();
+    await inDialog(t, `${namespace}/second: 3 → ?`);
+    assert.equal(await page.getByLabel("Replicas").inputValue(), "");
+    for (const bad of ["-1", "1.5", ""]) {
+      await page.getByLabel("Replicas").fill(bad);
+      assert.ok(await dialogButton(t, "Scale").isDisabled(), bad);
+    }
+    await page.getByLabel("Replicas").fill("1");
+    await api.patch("deployment", "second", { spec: { replicas: 4 } });
+    await dialogButton(t, "Scale").click();
+    await inDialog(t, /first: scaled.*second: it has changed since the preview.*4 → 1.*1 of 2 failed/s);
+    await t.audit("partial failure");
+    assert.deepEqual([await replicasOf(t, "first"), await replicasOf(t, "second")], [1, 4]);
+    await t.confirm("Scale");
+    assert.equal(await replicasOf(t, "second"), 1);
+  },
+
+  async "actions spare an object that has taken the name"(t) {
+    const { api } = t;
+    for (const action of ["Scale", "Restart", "Delete"]) {
+      const name = action.toLowerCase();
+      await t.test.deploy(name, 1);
+      await selectRows(t, "apps/deployments", name);
+      await t.button(action).click();
+      await dialogButton(t, action).click({ trial: true });
+      await api.delete("deployment", name);
+      await t.page.locator(".selection").waitFor({ state: "detached" });
+      await t.test.deploy(name, 2);
+      await dialogButton(t, action).click();
+      await inDialog(t, `${t.namespace}/${name}: it was deleted, and another object has taken its name`);
+      assert.equal((await api.get("deployment", name)).metadata.generation, 1);
+      await t.button("Cancel").click();
+    }
+  },
+
+  async "Restart and Roll back do what kubectl does"(t) {
+    const { api, button, cluster } = t;
+    const { spec } = await t.test.deploy("web", 1).then(() => api.get("deployment", "web"));
+    await t.open(`object/apps/deployments/${t.namespace}/web/rollout`);
+    await t.see("revision 1");
+    await button("Restart").dblclick();
+    await dialogButton(t, "Restart").dblclick();
+    await t.page.locator(".side.fresh .fields", { hasText: "restartedAt" }).waitFor();
+    assert.match(await cluster.kubectl("rollout", "history", "deployment/web"), /\n2 +<none>\s*$/);
+    await api.patch("deployment", "web", { spec: { replicas: 2, paused: true } });
+    for (const [opener, action] of [["Restart", "Restart"], ["Roll back to revision 1", "Roll back"]]) {
+      await button(opener).click();
+      await inDialog(t, "is paused");
+      assert.ok(await dialogButton(t, action).isDisabled());
+      await button("Cancel").click();
+    }
+    await api.patch("deployment", "web", { spec: { paused: false } });
+    await button("Roll back to revision 1").click();
+    await inDialog(t, /to revision 1.*restartedAt/s);
+    await cluster.kubectl("set", "env", "deployment/web", "LATE=1");
+    await t.page.getByText("revision 3").waitFor();
+    await dialogButton(t, "Roll back").click();
+    await inDialog(t, /changed since the preview.*to revision 2.*LATE/s);
+    await t.confirm("Roll back");
+    const after = (await api.get("deployment", "web")).spec;
+    assert.deepEqual([after.replicas, after.template.spec], [2, spec.template.spec]);
+  },
+
+  async "a dialog reports an outage, lost rights and a deleted namespace"(t) {
+    const { api, cluster, button } = t;
+    const rights = (...verbs) => [{ apiGroups: [""], resources: ["configmaps"], verbs: [...READ, ...verbs] }];
+    await api.create(configMap("app"));
+    await t.actAs(rights("delete"));
+    await t.open(`object/core/configmaps/${t.namespace}/app`);
+    await button("Delete").click();
+    await inDialog(t, `Delete ConfigMap app in ${t.namespace}?`);
+    await dialogButton(t, "Delete").click({ trial: true });
+    await cluster.stop();
+    await inDialog(t, "Out of date");
+    assert.ok(await dialogButton(t, "Delete").isDisabled());
+    await cluster.start();
+    await cluster.set_rights(rights());
+    await dialogButton(t, "Delete").click();
+    await inDialog(t, "cannot delete resource");
+    assert.ok(await api.find("configmap", "app"));
+    await button("Cancel").click();
+    await cluster.set_rights([], rights("delete"));
+    await button("Delete").click();
+    await dialogButton(t, "Delete").click({ trial: true });
+    await api.delete("configmap", "app");
+    await api.delete("namespace", t.namespace, { wait: false });
+    await dialogButton(t, "Delete").click();
+    await inDialog(t, /not found|no session|Unauthorized/);
+  },
+
+  async "an undo writes only what it has shown"(t) {
+    const { api, page, button } = t;
+    await api.create(configMap("kept"), configMap("shown"));
+    await select(t);
+    await t.open("history");
+    await page.locator("article", { hasText: "ConfigMap kept" }).getByRole("button", { name: "View" }).click();
+    const held = Promise.withResolvers();
+    await page.route("**/page/undo", held.resolve, { times: 1 });
+    await button(`Undo ${t.namespace} to here`).click();
+    const preview = await held.promise;
+    assert.ok(await dialogButton(t, "Undo").isDisabled(), "the button works while the preview runs");
+    await preview.continue();
+    await inDialog(t, "configmap/shown deleted");
+    await api.create(configMap("late"));
+    await dialogButton(t, "Undo").click();
+    await inDialog(t, "configmap/late deleted");
+    assert.deepEqual(await api.names("configmap"), ["kept", "kube-root-ca.crt", "late", "shown"]);
+    await t.confirm("Undo");
+    assert.deepEqual(await api.names("configmap"), ["kept", "kube-root-ca.crt"]);
+  },
+
+  async "Undo this keeps later changes"(t) {
+    const { page, cluster } = t;
+    for (const data of [{ a: "a1", b: "b1" }, { a: "a2", b: "b1" }, { a: "a2", b: "b2" }, { a: "a2", b: "b3" }]) {
+      await t.test.apply(configMap("app", data));
+    }
+    await t.open(`object/core/configmaps/${t.namespace}/app/history`);
+    const undo = (value) => page.locator("article", { has: page.locator("ins").getByText(value, { exact: true }) }).getByRole("button", { name: "Undo this" }).click();
+    await undo("b2");
+    await inDialog(t, "a later change to configmap/app has also changed data.b");
+    assert.ok(await dialogButton(t, "Undo").isDisabled());
+    await t.button("Cancel").click();
+    await undo("a2");
+    await inDialog(t, `ConfigMap app in ${t.namespace}`);
+    await t.confirm("Undo");
+    assert.deepEqual(await dataOf(t, "app"), { a: "a1", b: "b3" });
+    await cluster.skiff("undo", "-n", t.namespace, "configmap/app");
+    assert.deepEqual(await dataOf(t, "app"), { a: "a2", b: "b3" });
+  },
+
+  async "History pages and searches what skiff history lists"(t) {
+    const { api, page, button, namespace } = t;
+    await api.create(configMap("lost", { word: "needle" }));
+    await api.delete("configmap", "lost");
+    await t.test.fill("mine", 60);
+    await t.test.fill("noise", 1100, "system:kube-controller-manager");
+    const listed = async () => [...(await t.cluster.skiff("history", "-n", namespace, "--limit", "0")).matchAll(/^revision (\d+)/gm)].map((m) => Number(m[1])).reverse();
+    await select(t);
+    await t.open("history");
+    await t.see(`ConfigMap mine-59 in ${namespace}`);
+    assert.equal(await page.locator("article button").first().evaluate((b) => globalThis.getComputedStyle(b).opacity), "1");
+    await t.tabTo(page.locator("article button").first());
+    await t.main.getByRole("button", { name: "Older changes" }).click();
+    await t.cluster.stop();
+    await t.see("Out of date");
+    await t.cluster.start();
+    await api.create(configMap("later"));
+    const all = await listed();
+    await t.eventually(async () => assert.deepEqual(await revisions(t), all));
+    await t.eventually(async () => assert.equal(await page.locator(".timeline i").count(), all.length));
+    const search = page.getByLabel("Search", { exact: true });
+    for (const [words, count] of [["NEEDLE", 1], ["configmap lost", 2], ["noise-0", 0]]) {
+      await search.fill(words);
+      await t.eventually(async () => assert.equal((await revisions(t)).length, count));
+    }
+    await t.see("No matching changes by users");
+    await page.getByLabel("Include controllers").check();
+    await page.locator("article").getByRole("link", { name: "noise-0" }).click();
+    await button("Delete").waitFor();
+    await page.goBack();
+    await t.eventually(async () => assert.equal(await search.inputValue(), "noise-0"));
+  },
+
+  async "rights in one namespace give History and the timeline"(t) {
+    await t.api.create(configMap("app"));
+    await t.actAs([{ apiGroups: ["*"], resources: ["*"], verbs: READ }]);
+    await t.page.getByRole("navigation").getByRole("link", { name: "History" }).click();
+    await t.main.getByText(`ConfigMap app in ${t.namespace}`).waitFor();
+    await t.page.getByRole("slider").waitFor();
+    await t.cluster.set_rights([]);
+    await t.main.getByText("Not allowed").waitFor();
+    assert.deepEqual(await revisions(t), []);
+  },
+
+  async "no view writes out a Secret unasked"(t) {
+    const { page, button } = t;
+    for (const word of ["marlin", "swordfish"]) {
+      await t.test.apply({ apiVersion: "v1", kind: "Secret", metadata: { name: "login", annotations: { "example.com/copy": word } }, stringData: { word } });
+    }
+    const hidesValues = async () => assert.doesNotMatch(await page.content(), SECRET_VALUES);
+    const object = `object/core/secrets/${t.namespace}/login`;
+    for (const [address, text] of [
+      ["history", "last-applied-configuration"],
+      ["history?q=swordfish", "No matching changes"],
+      [object, "example.com/copy"],
+      [object + "/history", "last-applied-configuration"],
+    ]) {
+      await t.open(address);
+      await t.see(text);
+      if (!address.includes("?")) await hidesValues();
+    }
+    await button("Undo this").click();
+    await inDialog(t, "data.word");
+    await hidesValues();
+    await button("Cancel").click();
+    await t.open(object + "/yaml");
+    await page.locator(".editor").getByRole("button", { name: "Show" }).waitFor();
+    await hidesValues();
+    await button("Show").click();
+    await t.see("c3dvcmRmaXNo");
+  },
+};

@@ -42,6 +42,19 @@ TEST_CASE("history records the author, the change and the previous version") {
   CHECK(changes_of(p, {&maps(), "default", "never", ""}).changes.empty());
 }
 
+TEST_CASE("history of users is filtered before it is cut, and has the true previous versions") {
+  HistoryFixture p;
+  p.make("c", "alice");
+  p.change("c", "y", "system:kube-controller-manager");
+  p.change("c", "z", "bob");
+  p.change("c", "w", "system:kube-controller-manager");
+  const Target t{&maps(), "default", "c", ""};
+  const history::ChangeLogOptions options{.limit = 2, .users_only = true};
+  CHECK(describe(p.run(history::read_change_log(p.registry, t, options)).value()) ==
+        "created alice/tool - x\n"
+        "modified bob y z\n");
+}
+
 TEST_CASE("history of a namespace spans kinds, without events and leases") {
   HistoryFixture p;
   p.make("c", "alice");
