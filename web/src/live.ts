@@ -59,8 +59,6 @@ interface Listed {
 export interface Live<T> {
   items: ReadonlySignal<T[]>; // empty unless hasData(status)
   status: ReadonlySignal<Status>;
-  ready: ReadonlySignal<boolean>;
-  error: ReadonlySignal<string>;
   stop: () => void;
 }
 
@@ -140,8 +138,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
     endWatch();
     clearTimeout(frame);
   };
-  const status = computed(() => withConnection(own.value));
-  return { items, status, ready: computed(() => own.value.state !== "loading"), error: computed(() => own.value.reason), stop };
+  return { items, status: computed(() => withConnection(own.value)), stop };
 }
 
 // Watches while the component is mounted. `key` must change whenever `source` does.

@@ -1,5 +1,5 @@
-// Polling for data that cannot be watched.
-import { computed, type Signal, signal, useSignal } from "@preact/signals";
+// Polls and single reads, for data that cannot be watched.
+import { signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { getJson } from "./api";
 import { type Usage } from "./cluster-model";
@@ -7,40 +7,6 @@ import { connection, reconnected, sleep, withConnection } from "./connection";
 import { isHistorical } from "./state";
 import { afterFailure, hasData, isOutage, LIVE, LOADING, type Status } from "./status";
 import { quantity } from "./text";
-
-// Calls `read` repeatedly while the page is visible, and less often if it is slow. Returns a function that stops it.
-function poll(read: () => Promise<unknown>, intervalMs: number): () => void {
-  let timer = 0;
-  let stopped = false;
-  const run = async () => {
-    const began = Date.now();
-    if (!document.hidden) await read();
-    if (!stopped) timer = window.setTimeout(run, Math.min(30_000, Math.max(intervalMs, 5 * (Date.now() - began))));
-  };
-  void run();
-  return () => {
-    stopped = true;
-    clearTimeout(timer);
-  };
-}
-
-// The latest result of `read`: null until it is known, and an Error while it fails. `key` must change whenever `read` does.
-export function usePolled<T>(read: () => Promise<T>, intervalMs: number, key: string): Signal<T | Error | null> {
-  const result = useSignal<T | Error | null>(null);
-  useEffect(() => {
-    let current = true;
-    const set = (value: T | Error) => current && (result.value = value);
-    result.value = null;
-    const stop = poll(() => read().then(set, set), intervalMs);
-    return () => {
-      current = false;
-      stop();
-    };
-  }, [key]);
-  return result;
-}
-
-export const unresponsive = computed(() => connection.value !== "connected");
 
 export interface Data<T> {
   value: T | undefined; // undefined unless hasData(status)
