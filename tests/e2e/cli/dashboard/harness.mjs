@@ -14,9 +14,9 @@ export function launch(executablePath) {
 }
 
 // Replaces the page in the binary by the output of `vite build`, so that an edit needs no new binary.
-async function servePage(browser, dist) {
+async function servePage(browser, origin, dist) {
   await browser.grantPermissions(["local-network-access"]);
-  await browser.route(/^http:\/\/127\.0\.0\.1:\d+\/(assets\/.*)?$/, (route) => {
+  await browser.route((url) => url.origin === origin && /^\/(assets\/.*)?$/.test(url.pathname), (route) => {
     const { pathname } = new URL(route.request().url());
     return route.fulfill({ path: join(dist, pathname === "/" ? "index.html" : pathname) });
   });
@@ -28,7 +28,7 @@ export async function openTab(chromium, origin, shots) {
   const timeout = Number(process.env.SKIFF_FLOW_SECONDS ?? 60) * 1000;
   const browser = await chromium.newContext({ viewport: { width: 1280, height: 800 } });
   browser.setDefaultTimeout(timeout);
-  if (process.env.SKIFF_WEB_DIST) await servePage(browser, process.env.SKIFF_WEB_DIST);
+  if (process.env.SKIFF_WEB_DIST) await servePage(browser, origin, process.env.SKIFF_WEB_DIST);
   const page = await browser.newPage();
   const troubles = [];
   const tab = {
