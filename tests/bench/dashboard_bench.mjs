@@ -61,11 +61,12 @@ export const flows = {
       const began = Date.now();
       await page.getByLabel("Search in the logs").fill("request=1.");
       const { wall } = await painted(page, { ".logs[data-whole=true] .log-line": "request=1." });
-      return { open, search: wall - began, megabytes: await test.peak_megabytes() };
+      return { open, search: wall - began, ...(await test.peak_megabytes()) };
     });
     const all = (figure) => samples.map((sample) => sample[figure]);
     await test.report(name + ": open", "ms", all("open"));
     await test.report(name + ": search for its first line", "ms", all("search"));
-    await test.report(name + ": peak resident memory of the tab", "MB", all("megabytes"));
+    await test.report(name + ": peak resident memory of the tab", "MB", all("resident"));
+    await test.report(name + ": the same without Chromium's program files", "MB", all("own"));
   },
 };

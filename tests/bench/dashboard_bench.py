@@ -23,10 +23,15 @@ def report(name: str, unit: str, samples: list[float]) -> None:
     print(f"| {name} | {statistics.median(samples):.0f} {unit} | {max(samples):.0f} {unit} |", flush=True)
 
 
-def renderer_peak_megabytes() -> float:
-    """Of the largest tab, including the libraries that it shares. The sandbox shows only its own processes."""
+def renderer_peak_megabytes() -> dict[str, float]:
+    """Of the largest tab, with and without the files that it maps. The sandbox shows only its own processes."""
+
+    def megabytes(process: pathlib.Path, field: str) -> float:
+        return int(text_of(process / "status").split(field + ":")[1].split()[0]) * 1024 / 1e6
+
     tabs = [p for p in pathlib.Path("/proc").glob("[0-9]*") if "--type=renderer" in text_of(p / "cmdline")]
-    return max(int(text_of(tab / "status").split("VmHWM:")[1].split()[0]) for tab in tabs) * 1024 / 1e6
+    tab = max(tabs, key=lambda process: megabytes(process, "VmHWM"))
+    return {"resident": megabytes(tab, "VmHWM"), "own": megabytes(tab, "VmHWM") - megabytes(tab, "RssFile")}
 
 
 def measure(options: argparse.Namespace) -> None:
