@@ -1,4 +1,4 @@
-"""The dashboard's lists, global search and Traffic view, while the cluster changes behind them."""
+"""The dashboard's lists, global search, Traffic view and keyboard control, while the cluster changes behind them."""
 import pytest
 
 from browser import each_flow
@@ -20,3 +20,8 @@ def test_search(run_flow, flow):
 @each_flow("traffic_flows.mjs")
 def test_traffic(run_flow, flow):
     run_flow(flow, status_of=lambda host: request(80, "/", Host=host).status)
+
+
+@each_flow("keyboard_flows.mjs")
+def test_keyboard(run_flow, flow):
+    run_flow(flow)
