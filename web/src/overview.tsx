@@ -152,7 +152,7 @@ interface Diagnosis {
 }
 
 const PROBLEMS_PER_STEP = 20;
-const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why", ServiceNotFound: "", PortNotFound: "" };
+const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why", ServiceNotFound: "", PortNotFound: "", NoEndpoints: "", NoConnection: "", NoGateway: "", NotServed: "" };
 
 function Problem({ problem: p }: { problem: Diagnosis["problems"][number] }): JSX.Element {
   return (
@@ -170,9 +170,13 @@ function Problem({ problem: p }: { problem: Diagnosis["problems"][number] }): JS
 // The same diagnosis that `skiff status` prints. It is repeated as soon as `symptoms` changes.
 function Warnings({ symptoms }: { symptoms: string }): JSX.Element {
   const query = { namespace: namespace.value, revision: viewRevision.value };
-  const { value, status: own, refresh } = usePoll((abort) => callDashboard<Diagnosis>("diagnosis", query, abort), 2000, JSON.stringify(query));
-  useLayoutEffect(() => void (symptoms && refresh()), [symptoms]);
-  const { problems = [], unreadable = [] } = value ?? {};
+  const workloads = usePoll((abort) => callDashboard<Diagnosis>("diagnosis", query, abort), 2000, JSON.stringify(query));
+  useLayoutEffect(() => void (symptoms && workloads.refresh()), [symptoms]);
+  const connect = async (abort: AbortSignal) => (query.revision ? [] : (await callDashboard<Diagnosis>("entry-points", query, abort)).problems);
+  const entryPoints = usePoll(connect, 10_000, JSON.stringify(query));
+  const problems = [...(workloads.value?.problems ?? []), ...(entryPoints.value ?? [])];
+  const unreadable = workloads.value?.unreadable ?? [];
+  const own = allOf(workloads.status, optional("Ingresses and routes", entryPoints.status));
   const status = unreadable.length ? allOf(own, partial(`${countOf(unreadable.length, "source")} could not be read`)) : own;
   return (
     <Panel title="Needs attention" side={problems.length || ""} status={status}>

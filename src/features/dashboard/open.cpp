@@ -16,6 +16,7 @@
 #include "skiff/api/stored_json.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/features/diagnostics/health.hpp"
+#include "skiff/features/diagnostics/traffic.hpp"
 #include "skiff/features/diagnostics/why.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -71,6 +72,7 @@ class DashboardBackend {
   Task<void> stop() { return forwards_.stop(); }
 
   Task<Result<Value>> handle_call(std::string name, CallArguments request) {
+    if (name == "entry-points") co_return co_await entry_point_diagnosis(request.ns);
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "traffic")
@@ -108,6 +110,16 @@ class DashboardBackend {
     co_return diagnostics::to_document(e, pod);
   }
 
+  // The part of the diagnosis that connects to pods, and so is repeated less often.
+  Task<Result<Value>> entry_point_diagnosis(std::string ns) {
+    SKIFF_CO_TRY(const auto workloads, co_await diagnostics::read_workloads(env_, client_, ns, 0));
+    const Result<Value> listed = co_await cmdutil::get_json(client_, "/api/v1/nodes");
+    const Value nodes = listed ? *listed : Value();
+    const diagnostics::TrafficReport report =
+        co_await diagnostics::check_entry_points(env_, client_, ns, &workloads, &nodes, 1s);
+    co_return diagnosis_document(report.problems, {});
+  }
+
   Task<Result<Value>> diagnosis(CallArguments request) {
     const std::string ns = request.ns;
     const std::int64_t revision = request.revision;
@@ -139,6 +151,11 @@ class DashboardBackend {
       if (p.crash && revision == 0) crashes.push_back(&*p.crash);
     }
     co_await diagnostics::read_crash_logs(env_, client_, std::move(crashes));
+    co_return diagnosis_document(found, workloads.unreadable);
+  }
+
+  Value diagnosis_document(const std::vector<diagnostics::WorkloadProblem>& found,
+                           const std::vector<std::string>& unreadable) const {
     Value problems = Value::array();
     for (const diagnostics::WorkloadProblem& p : found) {
       problems.push_back(
@@ -151,8 +168,8 @@ class DashboardBackend {
                          {"log", p.crash ? api::encode_record(p.crash->lines) : Value::array()},
                          {"advice", diagnostics::with_cluster_flags(p.advice, cluster_flags_)}}));
     }
-    co_return Value::object({{"problems", std::move(problems)},
-                             {"unreadable", api::encode_record(workloads.unreadable)}});
+    return Value::object(
+        {{"problems", std::move(problems)}, {"unreadable", api::encode_record(unreadable)}});
   }
 
   Env env_;

@@ -89,7 +89,8 @@ Task<Result<Health>> read_health(Env env, client::HttpClient* client,
                co_await cmdutil::send_request(client, http::Method::get, "/api/v1/nodes"));
   SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, "", 0));
   const auto measurements = co_await measure_nodes(env, client, server, &nodes, probe_timeout);
-  const auto traffic = co_await check_entry_points(env, client, &workloads, &nodes, probe_timeout);
+  const auto traffic =
+      co_await check_entry_points(env, client, "", &workloads, &nodes, probe_timeout);
   Health health = cluster_health(*server, nodes, workloads, measurements, traffic.problems);
   for (Health::Warning& w : health.warnings) w.advice = with_cluster_flags(w.advice, flags);
   co_return health;

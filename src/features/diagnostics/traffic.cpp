@@ -352,12 +352,12 @@ Task<TrafficReport> check_traffic(Env env, client::HttpClient* client, std::stri
   co_return report;
 }
 
-Task<TrafficReport> check_entry_points(Env env, client::HttpClient* client,
+Task<TrafficReport> check_entry_points(Env env, client::HttpClient* client, std::string ns,
                                        const Workloads* workloads, const api::Value* nodes,
                                        std::chrono::milliseconds probe_timeout) {
   if (entry_points(*workloads).empty()) co_return TrafficReport();
   TrafficCheck traffic(client, *workloads, *nodes,
-                       {.ns = "", .other_services = false, .probe_timeout = probe_timeout});
+                       {.ns = ns, .other_services = false, .probe_timeout = probe_timeout});
   TrafficReport report = co_await traffic.run(env);
   std::erase_if(report.problems, [](const WorkloadProblem& p) { return p.resource == "services"; });
   for (WorkloadProblem& p : std::exchange(report.affected, {})) {

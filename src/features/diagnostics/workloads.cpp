@@ -7,6 +7,7 @@
 #include "ingress_backends.hpp"
 #include "pull_progress.hpp"
 #include "relevant_jobs.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
@@ -386,7 +387,9 @@ Task<void> read_routing(client::HttpClient* client, std::string scope, std::stri
       continue;
     }
     Value& into = std::string_view(resource) == "gateways" ? out->gateways : out->routes;
-    for (const Value& item : (*list)["items"].items()) into.member("items").push_back(item);
+    for (const auto item : api::metav1::PartialObjectMetadataList(*list).items()) {
+      api::edit<api::metav1::PartialObjectMetadataList>(into).items().add(item);
+    }
   }
   if (entry_points(*out).empty()) co_return;
   Result<Value> slices = co_await cmdutil::get_json(

@@ -26,9 +26,9 @@ Task<TrafficReport> check_traffic(Env env, client::HttpClient* client, std::stri
                                   const Workloads* workloads, const api::Value* nodes,
                                   ConnectTo connect_to);
 
-// The same check of only what is behind Ingresses and routes, in all namespaces. All its problems
+// The same check of only what is behind Ingresses and routes. All its problems
 // are theirs, and diagnose() has none of them.
-Task<TrafficReport> check_entry_points(Env env, client::HttpClient* client,
+Task<TrafficReport> check_entry_points(Env env, client::HttpClient* client, std::string ns,
                                        const Workloads* workloads, const api::Value* nodes,
                                        std::chrono::milliseconds probe_timeout);
 

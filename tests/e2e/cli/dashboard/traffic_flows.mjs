@@ -77,6 +77,9 @@ export const flows = {
     await audit("traffic");
     await api.patch("service", "second", { spec: { selector: { "statefulset.kubernetes.io/pod-name": "db-0" }, ports: [{ port: 80, targetPort: 81 }] } });
     await agree(503, "accepts no connections");
+    await tab.open("overview");
+    await page.locator(".problem", { hasText: /front leads to .* accepts no connections/ }).waitFor();
+    await tab.open("traffic");
     await api.patch("service", "second", { spec: { ports: [{ port: 80, targetPort: 8080 }] } });
     await agree(200);
     await cluster.kubectl("annotate", "ingress", "front", "nginx.ingress.kubernetes.io/auth-type=basic", "nginx.ingress.kubernetes.io/auth-secret=absent");
