@@ -99,6 +99,10 @@ const flows = {
     await page.keyboard.insertText("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: Wrong, namespace: shop}\n");
     await page.getByRole("button", { name: "Dry run" }).click();
     await see("Invalid value");
+    await open("events");
+    await see("New object has unapplied changes.");
+    await tour.button("Discard").click();
+    await page.getByText("has unapplied changes").waitFor({ state: "detached" });
   },
 
   async "scale, look at the history, undo"() {
