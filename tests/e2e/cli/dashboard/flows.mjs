@@ -295,7 +295,7 @@ const flows = {
     await page.keyboard.press("Control+k");
     await focused(".palette input");
     await page.keyboard.type("configmaps");
-    await page.locator(".palette .chosen", { hasText: "ConfigMap" }).waitFor();
+    await page.locator(".palette [aria-selected=true]", { hasText: "ConfigMap" }).waitFor();
     await page.keyboard.press("Enter");
     await listed("batch-a", "batch-b", "batch-c", "batch-kept", "kube-root-ca.crt", "other");
     await focused("main");
