@@ -87,7 +87,7 @@ function Target(props: { target: Meta; done: string; replicas: string; preview?:
         {target.namespace && target.namespace + "/"}
         {target.name}
         {refusal && <span class="refused">: {refusal}</span>}
-        {parts.length > 0 && ": " + parts.join("; ")}
+        {parts.length > 0 && (refusal ? ". The new preview: " : ": ") + parts.join("; ")}
       </p>
       {report?.warnings.map((warning) => (
         <p class="warning-message">Warning: {warning}</p>

@@ -68,8 +68,8 @@ function Conflict({ title, review, rebase, proceed, back }: ConflictProps): JSX.
         <button onClick={() => choose(mine.value)}>Keep mine</button>
       </div>
       <div class="conflict-titles">
-        <b>Theirs, on the server</b>
-        <b>Mine, which you can edit</b>
+        <b>With their version</b>
+        <b>With mine (editable)</b>
       </div>
       <SideBySide left={review.theirs} right={review.mine} onRight={(text) => rebase((mine.value = text))} />
     </>
