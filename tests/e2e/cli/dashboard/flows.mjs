@@ -303,7 +303,7 @@ const flows = {
     await see("6 selected");
     await page.keyboard.type("batch");
     await see("4 selected");
-    for (const key of ["ArrowDown", "Space"]) await page.keyboard.press(key);
+    for (const key of ["ArrowDown", "j", "Space"]) await page.keyboard.press(key);
     await see("3 selected");
     await tabTo(main.getByRole("button", { name: "Delete" }));
     await audit("selection");
