@@ -5,9 +5,9 @@
 #include "framing.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/grpc/socket_path.hpp"
 #include "skiff/lib/grpc/status.hpp"
 #include "skiff/lib/http/h2c_client.hpp"
-#include "socket_path.hpp"
 
 namespace skiff::grpc {
 namespace {

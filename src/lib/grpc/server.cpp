@@ -5,8 +5,8 @@
 #include <sys/socket.h>
 #include "framing.hpp"
 #include "skiff/lib/grpc/grpc.hpp"
+#include "skiff/lib/grpc/socket_path.hpp"
 #include "skiff/lib/http/bodies.hpp"
-#include "socket_path.hpp"
 
 namespace skiff::grpc {
 namespace {

@@ -13,6 +13,7 @@
 #include "skiff/program/cmdutil/own_context.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/cmdutil/untrusted_kubeconfig.hpp"
 
 namespace skiff::cmdutil {
 namespace {
@@ -145,6 +146,9 @@ Result<ClusterTarget> current_target() {
 
 Result<client::ClusterAccess> ClusterTarget::access() const {
   SKIFF_TRY(const auto config, client::Kubeconfig::load(kubeconfig));
+  if (const std::string own = data_dir + "/kubeconfig";
+      managed && kubeconfig.paths == std::vector{own})
+    SKIFF_CHECK(check_untrusted_kubeconfig(config.merged(), own));
   return config.access(context);
 }
 

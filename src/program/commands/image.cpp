@@ -127,7 +127,8 @@ constexpr const char* kImageUsage =
     "       skiff image rm NAME                       remove an image\n"
     "       skiff image prune [--all]                 remove unused images that have no tag\n\n"
     "Acts on all nodes of a local cluster, or on this machine's server or agent. The layers of\n"
-    "a local cluster's removed images stay on disk until skiff cache prune.\n";
+    "a local cluster's removed images stay on disk until skiff cache prune. There, prune also\n"
+    "removes the unused images that pods got from Docker or Podman.\n";
 
 struct Arguments {
   cmdutil::ClusterSelector cluster;

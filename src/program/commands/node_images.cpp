@@ -16,7 +16,7 @@ namespace {
 bool is_in_scope(const runtime::Image& image, PruneScope scope) {
   if (image.pinned) return false;
   if (scope == PruneScope::replaced) return image.replaced;
-  return scope == PruneScope::all || image.tags.empty();
+  return scope == PruneScope::all || image.tags.empty() || image.from_engine;
 }
 
 // The images by ID that are in the scope in every store that has them.

@@ -59,8 +59,9 @@ def test_a_node_has_only_what_it_needs(user):
 
 
 def test_the_files_of_flags_are_shared(user):
-    assert on_node(user, f"cat {user.home}/ca.pem") == "public\n"
-    assert on_node(user, f"touch {user.home}/ca.pem /host{user.home}/deploy/new").count("Read-only") == 2
+    # Only the supervisor reads the files for pulls.
+    assert on_node(user, f"cat {user.home}/ca.pem /host{user.home}/registries.yaml").count("No such file") == 2
+    assert "Read-only" in on_node(user, f"touch /host{user.home}/deploy/new")
     assert on_node(user, f"touch /host{user.home}/snapshots/new") == "" and (user.home / "snapshots/new").exists()
     assert (user.home / "audit.log").stat().st_size > 0
     assert f"--mounts {user.home}" in user.refused("up other -- --write-kubeconfig=admin")
@@ -85,7 +86,7 @@ def test_read_only_covers_the_mounts_below(user):
 
 
 def test_no_pod_writes_to_the_image_cache(user):
-    api, cache = user.api(), user.clusters / ".image-cache"
+    api, cache = user.api(), user.clusters / ".image-cache/layers"
     start_pods(api, pod_with("above", host_path("/")), pod_with("at", host_path(cache)))
     for pod, path in ("above", f"/v{cache}"), ("at", "/v"):
         assert "Read-only" in api.exec(pod, "busybox", "touch", f"{path}/new", ok=False).stderr

@@ -324,6 +324,21 @@ def test_what_podman_builds_runs_without_a_load_step(user, hub):
 
 @needs_podman
 @pytest.mark.full
+def test_old_builds_free_their_space(user):
+    api = up(user, "one")
+    for version in "old", "new":
+        build(user, version, f"shop:{version}")
+        assert word(api, version, f"shop:{version}") == version
+    user.load(layer_of(word=b"imported"), name="imported:1")
+    api.delete("pod", "old")
+    wait_for("the removal", lambda: user.skiff("image prune") and "shop:old" not in user.skiff("image ls").stdout)
+    user.skiff("cache prune")
+    assert sorted(file.read_text() for file in user.clusters.glob(".image-cache/layers/*/word")) == ["imported", "new"]
+    assert word(api, "again", "shop:old", "Never") == "old"
+
+
+@needs_podman
+@pytest.mark.full
 def test_a_cluster_with_kinds_node_names_gets_builds_on_request(user):
     user.run("ln", "-sf", user.binary, "kind")
     user.run(user.home / "kind", "create", "cluster")

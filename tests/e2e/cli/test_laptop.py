@@ -272,7 +272,6 @@ def test_pulls_use_the_hosts_logins(user, api, registry):
         assert "access denied" in user.refused(f"image pull {PRIVATE}helper")
     install_credential_helper(user)
     start_pods(api, busybox_pod("private", container={"image": PRIVATE + "helper"}, hostNetwork=True))
-    assert "refused" in shell(api, "private", f"wget -qO- http://host.localhost:5005/logins?image={PRIVATE}helper")
     api.delete("pod", "private")
     assert not run("grep", "-rlF", "-e", PASSWORD, "-e", encoded, user.clusters, ok=False).stdout
 

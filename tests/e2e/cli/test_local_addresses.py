@@ -179,7 +179,7 @@ s.setsockopt(17, 103, 1000); s.sendto(b"x" * 2500, source); print([len(s.recv(99
         with socket.socket(type=socket.SOCK_DGRAM) as server:
             server.bind(("0.0.0.0", 7007))
             server.settimeout(30)
-            names = "host.skiff.internal", "169.254.41.2", NODE
+            names = "host.skiff.internal", NODE
             python(api, f"import socket\nfor n in {names}: socket.socket(2, 2).sendto(n.encode(), (n, 7007))")
             assert server.recv(100).decode() == NODE
 

@@ -71,8 +71,7 @@ def test_an_ingress_reaches_an_allowed_port(api, ports):
 
 
 def test_an_ingress_stays_off_the_loopback_interface(user, api, ports):
-    address = re.search(r"(\S+) host.localhost", on_node(api, "cat /etc/hosts"))[1]
-    for name, host in ("address", address), ("name", "host.localhost"):
+    for name, host in ("address", "169.254.41.2"), ("name", "localhost"):
         api.create(*external(name, host, 6379))
         api.create(*external("auth-" + name, "host.skiff.internal", 5432, {"auth-url": f"http://{host}:6379/"}))
         wait_for(
@@ -82,8 +81,8 @@ def test_an_ingress_stays_off_the_loopback_interface(user, api, ports):
 
 
 def test_a_pod_with_the_nodes_network_reaches_only_allowed_ports(api):
-    assert '"address"' in on_node(api, "wget -qO- http://host.localhost:5432/")
-    assert "refused" in on_node(api, "wget -qO- http://host.localhost:6379/")
+    assert '"address"' in on_node(api, "wget -qO- http://host.skiff.internal:5432/")
+    assert "refused" in on_node(api, "wget -qO- http://host.skiff.internal:6379/")
 
 
 def test_the_registry_accepts_root(ports):

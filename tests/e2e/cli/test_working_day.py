@@ -246,7 +246,6 @@ for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
     api.create(python_pod("client", "node-2", same_port, hostNetwork=True, restartPolicy="Never"))
     api.wait_phase("client", "Succeeded", "Failed")
     assert api.logs("client") == "a row\na row\n"
-    assert "a row" not in request("169.254.41.2:6379"), "a pod used the address that is reserved for image pulls"
     dev.skiff("up shop --allow-host-ports 5432,6379")
     wait_for("the newly allowed port", lambda: request("host.skiff.internal:6379") == "a row")
 

@@ -31,10 +31,6 @@ std::string machine_address(int number);
 // Pods reach the ports of the host's loopback interface that the user allows under this name.
 inline constexpr const char* kHostName = "host.skiff.internal";
 inline constexpr const char* kHostAddress = "10.41.1.1";
-// Nodes reach all of them under this name, to pull from registries such as localhost:5000. The
-// address is link-local, so no Ingress, Service endpoint or API server proxy can lead to it.
-inline constexpr const char* kHostLoopbackName = "host.localhost";
-inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 
 // A message between supervisor and namespace init: fields, with optional file descriptors.
 //
@@ -75,8 +71,7 @@ struct InitProcess {
   int control = -1;
 };
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
-// `network_lock` is that of claim_network(), which the child closes.
-Result<InitProcess> start_init(const IdMappings& mappings, int network_lock);
+Result<InitProcess> start_init(const IdMappings& mappings);
 
 // Runs `function` in a child that is root in the user namespace, for example to access files owned
 // by mapped UIDs, and returns its exit code. `namespaces` are CLONE_NEW* flags for further ones.

@@ -16,7 +16,8 @@
 //   local-node.json on a node of a local cluster; see local_node_settings.hpp
 //
 // If that file names a cache (image_cache.hpp), the layers, their checksums and those that are
-// being unpacked are there instead, and packed/ stays empty.
+// being unpacked are there instead. On such a node, the host downloads (image_host.hpp), and
+// packed/ stays empty.
 //
 // Use only on the node's strand; hashing, unpacking and file I/O run on other threads.
 //
@@ -91,6 +92,7 @@ class ImageAccess {
   bool allows(const std::vector<std::string>& identities) const;
   // Also allows what `other` allows. Keeps the latest 200 identities.
   void extend(const ImageAccess& other);
+  void json_fields(api::JsonFields& f);  // the identities, or null
 
  private:
   std::optional<std::vector<std::string>> identities_;
@@ -116,6 +118,7 @@ struct Image {
   bool replaced = false;            // its last tag has moved to another image
   bool wrong_owners = false;        // pulling it again may give its files their real owners
   bool imported = false;            // it has come from an archive, or was tagged by hand
+  bool from_engine = false;         // all its tags have the origin `host`
   // From ImageStore::resolve(), that of the name that was asked for.
   TagOrigin origin = TagOrigin::pulled;
   ImageAccess access;
@@ -181,6 +184,7 @@ class Keyring {
   bool empty() const noexcept { return entries_.empty(); }
   std::vector<std::string> identities() const;  // of all entries
   std::string fingerprint() const;              // distinguishes keyrings; reveals nothing
+  void json_fields(api::JsonFields& f);         // with the secrets
 
  private:
   std::multimap<std::string, RegistryAuth> entries_;  // "host[:port][/path]"

@@ -23,7 +23,7 @@ Result<std::vector<std::string>> add_images(const cmdutil::ClusterSelector& clus
 // Which images to remove, if no container uses them. Built-in images are never removed.
 enum class PruneScope : std::uint8_t {
   replaced,  // those whose last tag has moved to another image
-  untagged,
+  untagged,  // and the copies of Docker's and Podman's images, which a pod gets again
   all,
 };
 

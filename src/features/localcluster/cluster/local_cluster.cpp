@@ -23,6 +23,7 @@
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/untrusted_kubeconfig.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -231,6 +232,7 @@ std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
 
 Result<Value> LocalCluster::read_kubeconfig() const {
   SKIFF_TRY(Value config, client::read_kubeconfig_file(kubeconfig()));
+  SKIFF_CHECK(cmdutil::check_untrusted_kubeconfig(config, kubeconfig()));
   const Result<LocalClusterSettings> s = settings();
   for (Value& entry : config.member("clusters").mutable_items()) {
     const auto cluster = api::edit<api::clientcmdv1::Cluster>(entry.member("cluster"));

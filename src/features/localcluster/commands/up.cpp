@@ -9,10 +9,10 @@
 #include <filesystem>
 #include <set>
 
+#include "cluster/environment.hpp"
 #include "cluster/operations.hpp"
 #include "commands/commands.hpp"
 #include "commands/up_arguments.hpp"
-#include "images/host_session.hpp"
 #include "network/host_names.hpp"
 #include "nodes/host_files.hpp"
 #include "nodes/node_config.hpp"
@@ -40,7 +40,6 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
-#include "skiff/program/daemon/proxy_environment.hpp"
 #include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
@@ -69,16 +68,11 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster, const SupervisorStar
   command.insert(command.end(), directories.begin(), directories.end());
   if (start.ports.fixed_port) command.emplace_back("--fixed-port");
   if (start.ports.fixed_registry_port) command.emplace_back("--fixed-registry-port");
-  // The cluster inherits only the proxy settings and session_variables() from this shell.
-  if (const auto saved = daemon::save_proxy_environment(cluster.file("proxy.env")); !saved) {
-    print_err("warning: ignoring the proxy: {}\n", saved.error().message);
-  }
-  auto variables = daemon::local_proxy_environment(
-      cluster.file("proxy.env"), wellknown::kLocalNetworks + std::string(",") + kHostName,
-      kHostLoopbackName, kHostRoot);
+  SKIFF_TRY(const ClusterEnvironment environment, cluster_environment(cluster));
+  command.push_back(fmt::format("--environment={}", environment.of_supervisor.get()));
+  std::vector<std::string> variables = environment.of_nodes;
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   if (in_container_image()) variables.emplace_back("SKIFF_FULL_GRACE_PERIODS=1");
-  std::ranges::move(session_variables(), std::back_inserter(variables));
   variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   const std::string path = cluster.file("log");
   const UniqueFd log(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));

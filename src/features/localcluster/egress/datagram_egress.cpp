@@ -84,7 +84,7 @@ std::optional<udp::endpoint> find_udp_destination(int conntrack, const udp::endp
 bool is_outside(const asio::ip::address& address) {
   const std::string text = address.to_string();
   return !address.is_loopback() && !address.is_unspecified() && !address.is_multicast() &&
-         text != kHostAddress && text != kHostLoopbackAddress &&
+         text != kHostAddress &&
          !cluster_network().range().contains(IpAddress::v4(address.to_v4().to_uint()));
 }
 

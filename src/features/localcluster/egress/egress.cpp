@@ -4,7 +4,6 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-#include "egress/node_sockets.hpp"
 #include "network/cluster_network.hpp"
 #include "ports/owner_ports.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -85,7 +84,7 @@ Task<void> EgressProxy::receive_syns() {
 
 Task<void> EgressProxy::complete_handshake(SynGate::Syn syn, Shares::Lease lease) {
   const Flow flow(syn.from, syn.to);
-  auto outside = co_await race_for(connect_outside(syn.from, syn.to), lease.revoked());
+  auto outside = co_await race_for(connect_outside(syn.to), lease.revoked());
   if (!lease || !outside || !*outside) {
     handshakes_.erase(flow);
     if (lease) gate_.refuse(syn);
@@ -110,22 +109,19 @@ Task<void> EgressProxy::expire_handshakes() {
   }
 }
 
-Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint from, tcp::endpoint to) {
+Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   const std::string address = to.address().to_string();
   // No node serves this port of a load balancer, and the host would send it back.
   if (cluster_network().range().contains(IpAddress::v4(to.address().to_v4().to_uint())))
     co_return std::nullopt;
   std::optional<tcp::endpoint> forwarded;
-  const bool to_host = address == kHostAddress || address == kHostLoopbackAddress;
+  const bool to_host = address == kHostAddress;
   if (to_host && !host_ports_.contains(to.port()) &&
       std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
     to.port(registry_port_);
   }
   const bool to_registry = to_host && to.port() == registry_port_;
-  bool restricted = to_host && !to_registry && !host_ports_.contains(to.port());
-  // The node itself pulls from any port that an image, a mirror or a proxy names.
-  if (restricted && address == kHostLoopbackAddress)
-    restricted = !co_await env_.blocking->run([from, to] { return is_socket_of_node(from, to); });
+  const bool restricted = to_host && !to_registry && !host_ports_.contains(to.port());
   if (restricted) forwarded = forwarder_.find_listener(to.port());
   if (restricted && !forwarded) {
     if (reported_.insert(to.port()).second) {

@@ -37,8 +37,7 @@ class EgressProxy {
   Task<void> receive_syns();
   Task<void> complete_handshake(SynGate::Syn syn, Shares::Lease lease);
   Task<void> expire_handshakes();
-  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint from,
-                                                 asio::ip::tcp::endpoint to);
+  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
   Task<void> accept();
 
   Env env_;

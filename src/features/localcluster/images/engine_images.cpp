@@ -11,6 +11,7 @@
 #include <optional>
 
 #include "cluster/image_cache.hpp"
+#include "cluster/layer_services.hpp"
 #include "images/engine_versions.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/architecture.hpp"
@@ -18,6 +19,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/node/runtime/image_host.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 
@@ -244,9 +246,8 @@ Task<http::Response> EngineImages::update(runtime::ImageReference name) {
 
 Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
   SKIFF_CO_TRY(const LocalClusterSettings settings, cluster_.settings());
-  const std::string server = settings.name_of_node(1), store = cluster_.file("node-1/images");
-  // The node removes this at its next start if the supervisor is killed.
-  const std::string directory = store + "/ingest/engine-" + env_.random->uuid();
+  const std::string server = settings.name_of_node(1);
+  const std::string directory = pulls_directory(cluster_) + "/engine-" + env_.random->uuid();
   const ScopeExit remove([&] { (void)sys::remove_tree(directory); });
   const std::string partial = directory + "/partial", whole = directory + "/whole";
   const Result<void> written = co_await env_.blocking->run([&]() -> Result<void> {
@@ -269,9 +270,10 @@ Task<Result<void>> EngineImages::load(EngineImage image, std::string name) {
   SKIFF_CO_TRY(const std::string id,
                co_await commands::import_host_image(client_, server, whole, name));
   log::info("up", "loaded an image", {{"image", name}, {"from", image.engine.name}, {"id", id}});
+  // Other clusters rely on this note, so it must not come from a node's files.
   co_return co_await env_.blocking->run([&]() -> Result<void> {
-    SKIFF_TRY(const runtime::StoredImage stored, runtime::read_stored_image(store, id));
-    if (!stored.config.empty()) cache_.remember(configuration_note(image.id), stored.config);
+    SKIFF_TRY(const std::string config, runtime::read_archived_config(whole));
+    cache_.remember(configuration_note(image.id), config);
     return {};
   });
 }

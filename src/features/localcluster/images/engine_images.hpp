@@ -21,7 +21,7 @@
 
 namespace skiff::localcluster {
 
-// On the registry's port, with the token of RegistryLogins: GET with ?image=NAME. The status is 200
+// On the socket of ImageHost: GET with ?image=NAME. The status is 200
 // once the cluster has the image that it should run, and the body names the engine if one has just
 // supplied it. Otherwise the body has the cause, and the status is 409 for an image of another
 // platform, 504 if an engine does not respond, and 500 if the import has failed.

@@ -3,24 +3,12 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::localcluster {
 namespace {
-
-const std::string kSessionVariablePrefix = "SKIFF_SHELL_";
-// These locate the files, the engines, the helpers and their key stores. Credentials themselves are
-// left out.
-// clang-format off
-constexpr const char* kSessionVariables[] = {
-    "HOME", "PATH", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR",
-    "DOCKER_CONFIG", "DOCKER_CONTEXT", "DOCKER_HOST", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY",
-    "REGISTRY_AUTH_FILE", "CONTAINER_CONNECTION", "CONTAINER_HOST", "CONTAINERS_CONF",
-    "CONTAINERS_STORAGE_CONF", "STORAGE_DRIVER",
-    "DBUS_SESSION_BUS_ADDRESS", "GNUPGHOME", "PASSWORD_STORE_DIR", "AWS_PROFILE", "CLOUDSDK_CONFIG",
-    "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"};
-// clang-format on
 
 // sudo drops these variables, which systemd sets at login.
 void add_login_directories(HostSession& session) {
@@ -31,14 +19,6 @@ void add_login_directories(HostSession& session) {
 }
 
 }  // namespace
-
-std::vector<std::string> session_variables() {
-  std::vector<std::string> out;
-  for (const char* name : kSessionVariables) {
-    out.push_back(kSessionVariablePrefix + name + "=" + cmdutil::getenv_or_empty(name));
-  }
-  return out;
-}
 
 std::string HostSession::variable(const std::string& name, const std::string& fallback) const {
   const auto found = variables.find(name);
@@ -68,9 +48,10 @@ std::vector<std::string> HostSession::environment() const {
 
 std::vector<HostSession> host_sessions(uid_t owner) {
   HostSession own{::geteuid(), {"/usr/bin/env"}, {}};
-  for (const char* name : kSessionVariables) {
-    const std::string value = cmdutil::getenv_or_empty((kSessionVariablePrefix + name).c_str());
-    if (!value.empty()) own.variables[name] = value;
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    std::string_view value = *entry;
+    const std::string name(next_token(value, '='));
+    if (!value.empty()) own.variables.emplace(name, value);
   }
   if (!own.variables.contains("HOME")) own.variables["HOME"] = cmdutil::user_home();
   add_login_directories(own);
@@ -86,9 +67,13 @@ std::vector<HostSession> host_sessions(uid_t owner) {
       theirs.variables.erase(name);
   }
   theirs.variables["HOME"] = user->home;
+  theirs.variables["USER"] = theirs.variables["LOGNAME"] = user->name;
   theirs.variables["PATH"] =
       fmt::format("{0}:{1}/.local/bin:{1}/bin", own.variable("PATH", "/usr/bin:/bin"), user->home);
   add_login_directories(theirs);
+  for (const auto& [name, value] : own.variables) {  // programs inherit the supervisor's too
+    if (!theirs.variables.contains(name)) theirs.launcher.push_back("--unset=" + name);
+  }
   return {theirs, own};
 }
 

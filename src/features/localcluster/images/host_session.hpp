@@ -10,10 +10,6 @@
 
 namespace skiff::localcluster {
 
-// Variables that give a supervisor what it needs of the calling shell's environment, as NAME=VALUE.
-// They are renamed, so that they do not affect the nodes.
-std::vector<std::string> session_variables();
-
 struct HostSession {
   uid_t uid = 0;
   // A command that runs its arguments as that user. It searches the PATH of environment().

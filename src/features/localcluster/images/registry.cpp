@@ -209,13 +209,8 @@ struct LocalRegistry::Call {
   }
 };
 
-LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins,
-                             EngineImages& engines)
-    : env_(env),
-      directory_(std::move(directory)),
-      owner_(env, owner),
-      logins_(logins),
-      engines_(engines) {}
+LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner)
+    : env_(env), directory_(std::move(directory)), owner_(env, owner) {}
 
 Result<void> LocalRegistry::listen(const std::string& address, std::uint16_t port) {
   SKIFF_TRY(HostSockets sockets, open_host_port(address, {port, false}));
@@ -281,16 +276,6 @@ Task<Result<void>> LocalRegistry::dispatch(Call* call) {
     http::Response response = http::Response::make(200, "application/json", {std::string("{}")});
     response.headers.add("Docker-Distribution-API-Version", "registry/2.0");
     call->exchange->respond(std::move(response));
-    co_return Result<void>();
-  }
-  if (reads && call->request.path == kLoginsPath) {
-    SKIFF_CO_TRY(http::Response response, co_await logins_.respond(&call->request));
-    call->exchange->respond(std::move(response));
-    co_return Result<void>();
-  }
-  if (reads && call->request.path == kEngineImagesPath) {
-    SKIFF_CO_CHECK(logins_.authorize(call->request));
-    call->exchange->respond(co_await engines_.respond(&call->request));
     co_return Result<void>();
   }
   if (method == http::Method::post && call->request.path == "/prune")

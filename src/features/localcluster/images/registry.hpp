@@ -17,8 +17,6 @@
 #include <set>
 #include <string>
 
-#include "images/engine_images.hpp"
-#include "images/registry_logins.hpp"
 #include "ports/owner_ports.hpp"
 #include "skiff/lib/http/bodies.hpp"
 
@@ -26,9 +24,7 @@ namespace skiff::localcluster {
 
 class LocalRegistry final : public http::BodyHandler {
  public:
-  // Also serves `logins` and `engines`, which outlive this.
-  LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins,
-                EngineImages& engines);
+  LocalRegistry(Env env, std::string directory, uid_t owner);
 
   // May be called again if the port is in use.
   Result<void> listen(const std::string& address, std::uint16_t port);
@@ -51,8 +47,6 @@ class LocalRegistry final : public http::BodyHandler {
   Env env_;
   std::string directory_;
   OwnerCheck owner_;
-  RegistryLogins& logins_;
-  EngineImages& engines_;
   std::deque<std::string> uploads_;   // IDs, oldest first
   std::set<std::string> writing_;     // those with a request in progress
   std::deque<http::Server> servers_;  // one for each address family

@@ -6,8 +6,6 @@
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/linux/program.hpp"
-#include "skiff/lib/pki/keys.hpp"
-#include "skiff/node/runtime/images.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -74,7 +72,7 @@ Result<std::vector<runtime::RegistryAuth>> logins_in_file(const HostSession& use
 }
 
 struct FoundLogins {
-  api::Value configs = api::Value::array();
+  std::vector<runtime::RegistryAuth> logins;
   std::vector<Error> problems;
 };
 
@@ -92,48 +90,27 @@ FoundLogins find_logins(const std::vector<HostSession>& sessions,
   for (const auto& [path, user] : sources) {
     const auto logins = logins_in_file(*user, path, image);
     if (!logins) out.problems.push_back(annotate(logins.error(), path));
-    if (!logins) continue;
-    for (const runtime::RegistryAuth& login : *logins) {
-      api::Value config;
-      config.member("auths").set(image.registry,
-                                 api::Value::object({{"username", login.username},
-                                                     {"password", login.password},
-                                                     {"identitytoken", login.identity_token}}));
-      out.configs.push_back(std::move(config));
-    }
+    if (logins) out.logins.insert(out.logins.end(), logins->begin(), logins->end());
   }
   return out;
 }
 
 }  // namespace
 
-RegistryLogins::RegistryLogins(Env env, bool enabled, std::vector<HostSession> sessions)
-    : enabled_(enabled),
-      sessions_(std::move(sessions)),
-      token_(pki::random_token(*env.random)),
-      helpers_(env) {}
+RegistryLogins::RegistryLogins(Env env, std::vector<HostSession> sessions)
+    : sessions_(std::move(sessions)), helpers_(env) {}
 
-Result<void> RegistryLogins::authorize(const http::Request& request) const {
-  // Comparing hashes takes a time that says nothing about the token.
-  const std::string given = pki::sha256_hex(request.headers.get("Authorization"));
-  if (!enabled_ || given != pki::sha256_hex("Bearer " + token_)) {
-    return Error{Code::forbidden, "only the cluster's nodes can ask for logins and images"};
-  }
-  return {};
-}
-
-Task<Result<http::Response>> RegistryLogins::respond(const http::Request* request) {
-  SKIFF_CO_CHECK(authorize(*request));
-  SKIFF_CO_TRY(const auto image, runtime::ImageReference::parse(request->query.get("image")));
-  auto find = [sessions = sessions_, image]() -> Result<FoundLogins> {
+Task<std::vector<runtime::RegistryAuth>> RegistryLogins::find(runtime::ImageReference image) {
+  auto read = [sessions = sessions_, image]() -> Result<FoundLogins> {
     return find_logins(sessions, image);
   };
-  SKIFF_CO_TRY(const FoundLogins found,
-               co_await helpers_.run(image.name(), 2 * kHelperTimeout, std::move(find)));
+  const Result<FoundLogins> finished =
+      co_await helpers_.run(image.name(), 2 * kHelperTimeout, std::move(read));
+  const FoundLogins found = finished ? *finished : FoundLogins{{}, {finished.error()}};
   for (const Error& problem : found.problems) {
     log::warn("up", "failed to read a registry login", {{"error", problem}});
   }
-  co_return http::Response::make(200, "application/json", {api::to_json(found.configs)});
+  co_return found.logins;
 }
 
 }  // namespace skiff::localcluster

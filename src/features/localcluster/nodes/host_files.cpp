@@ -8,11 +8,13 @@
 #include <set>
 
 #include "cluster/image_cache.hpp"
+#include "cluster/layer_services.hpp"
 #include "nodes/mount_points.hpp"
 #include "nodes/node_config.hpp"
 #include "skiff/api/config_formats.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
@@ -35,7 +37,7 @@ constexpr const char* kSystemPaths[] = {
     "/etc/pki/tls/certs", "/etc/pki/tls/cert.pem", "/etc/pki/tls/cacert.pem",
     "/etc/ca-certificates/extracted", "/var/lib/ca-certificates",
     // The labels of containers, and the descriptions of devices.
-    "/etc/selinux", "/etc/cdi"};
+    "/etc/selinux", "/etc/cdi", "/run/cdi"};
 // A node does not need these, so a manifest that names one means the host's.
 constexpr const char* kWithheldSystemPaths[] = {
     "/usr/include", "/usr/src", "/usr/local/etc", "/usr/local/include", "/usr/local/src",
@@ -121,33 +123,20 @@ Result<NodeMount> mount_for_flag(const FlagPath& flag, const Mounts& named) {
   return NodeMount{path, path_on_node(path), use == PathUse::reads};
 }
 
-// The paths in the file of `flag` that a node opens.
-Result<std::vector<std::string>> paths_in_file(const FlagPath& flag) {
-  std::vector<std::string> out;
-  if (flag.name != "registries" && flag.name != "kubelet-config") return out;
-  const api::ConfigFormat format =
-      flag.name == "registries" ? api::ConfigFormat::parse("any") : api::kubelet_format();
-  SKIFF_TRY(const api::Value document, api::read_config_file(flag.path, format));
-  for (const api::Member& registry : document["configs"].members()) {
-    for (const char* key : {"ca_file", "cert_file", "key_file"})
-      out.emplace_back(registry.value["tls"][key].as_string());
-  }
-  out.emplace_back(document["staticPodPath"].as_string());
-  return out;
-}
-
 // Adds what the server flags and the environment name to `mounts`.
 Result<void> add_flag_mounts(Mounts& mounts, const Mounts& named,
                              const LocalClusterSettings& settings) {
   SKIFF_TRY(const std::vector<FlagPath> flags, paths_in_server_flags(settings.server_flags));
-  std::vector<std::string> inputs = {cmdutil::getenv_or_empty("SSL_CERT_FILE"),
-                                     cmdutil::getenv_or_empty("SSL_CERT_DIR")};
+  auto inputs = split_nonempty<std::string>(cmdutil::getenv_or_empty("SSL_CERT_DIR"), ":");
+  inputs.push_back(cmdutil::getenv_or_empty("SSL_CERT_FILE"));
   std::map<std::string, NodeMount> by_target;  // a directory comes before what it contains
   for (const FlagPath& flag : flags) {
+    if (flag.name == "registries") continue;  // only the supervisor reads it
     SKIFF_TRY(const NodeMount mount, mount_for_flag(flag, named));
     by_target.emplace(mount.target, mount).first->second.read_only &= mount.read_only;
-    SKIFF_TRY(const std::vector<std::string> paths, paths_in_file(flag));
-    inputs.insert(inputs.end(), paths.begin(), paths.end());
+    if (flag.name != "kubelet-config") continue;
+    SKIFF_TRY(const api::Value kubelet, api::read_config_file(flag.path, api::kubelet_format()));
+    inputs.emplace_back(kubelet["staticPodPath"].as_string());
   }
   for (const auto& [target, mount] : by_target) {
     if (!mount.read_only || !is_mounted_by(mounts, target)) mounts.push_back(mount);
@@ -200,22 +189,25 @@ Result<Mounts> plan_mounts(const LocalCluster& cluster, const LocalClusterSettin
   SKIFF_TRY(const Mounts named, named_mounts(settings, number));
   out.insert(out.end(), named.begin(), named.end());
   share(cluster.directory(), false);
-  if (settings.image_cache) share(image_cache_of(cluster).root(), false);
+  if (const std::string cache = image_cache_of(cluster).root(); is_mounted_by(named, cache)) {
+    share(cache, true);
+  } else if (settings.image_cache) {
+    for (const char* part : kSharedCacheParts) share(cache + part, true);
+  }
   SKIFF_CHECK(add_flag_mounts(out, named, settings));
   move_into_kubelet_directory(out, cluster.file(node_name(number)));
   return out;
 }
+
+bool is_system_path(const std::string& path) { return std::ranges::count(kSystemPaths, path) != 0; }
 
 Result<kubelet::SharedPaths> shared_paths_of(const LocalCluster& cluster,
                                              const LocalClusterSettings& settings,
                                              std::int64_t number) {
   SKIFF_TRY(const Mounts mounts, plan_mounts(cluster, settings, number));
   kubelet::SharedPaths out;
-  // Other clusters run its layers, so only the node itself may write to it.
-  const std::string cache = image_cache_of(cluster).root();
   for (const NodeMount& mount : mounts) {
-    (mount.read_only || mount.target == cache ? out.read_only : out.writable)
-        .push_back(cmdutil::normal_path(mount.target));
+    (mount.read_only ? out.read_only : out.writable).push_back(cmdutil::normal_path(mount.target));
   }
   std::set<std::string> withheld = settings.withheld_paths;
   // In kind, they are the node's own.

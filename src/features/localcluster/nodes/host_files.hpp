@@ -15,6 +15,9 @@ Result<std::vector<NodeMount>> plan_mounts(const LocalCluster& cluster,
                                            const LocalClusterSettings& settings,
                                            std::int64_t number);
 
+// Whether every node gets this path of the host.
+bool is_system_path(const std::string& path);
+
 // What the node's kubelet has to know about them.
 Result<kubelet::SharedPaths> shared_paths_of(const LocalCluster& cluster,
                                              const LocalClusterSettings& settings,

@@ -15,9 +15,12 @@
 #include <map>
 #include <string>
 
+#include "cluster/environment.hpp"
+#include "cluster/layer_services.hpp"
 #include "network/cluster_network.hpp"
 #include "network/host_names.hpp"
 #include "nodes/host_files.hpp"
+#include "nodes/locked_mount.hpp"
 #include "nodes/mount_points.hpp"
 #include "nodes/squash_mount.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
@@ -27,17 +30,16 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/random.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
-#include "skiff/lib/linux/nftables.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/lib/pki/keys.hpp"
+#include "skiff/node/runtime/image_host.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/shutdown.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
-using netlink::IpAddress;
 using netlink::Prefix;
 namespace fs = std::filesystem;
 
@@ -102,7 +104,20 @@ Result<void> bind_into_node(NodeMount mount, const std::string& host_root) {
   sys::System& system = sys::real_system();
   int r = system.mount(mount.source.c_str(), target.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
   if (r >= 0 && mount.read_only) r = make_tree_read_only(system, target);
-  return r < 0 ? errno_error(-r, "failed to mount " + mount.target) : Result<void>();
+  if (r < 0) return errno_error(-r, "failed to mount " + mount.target);
+  // Locking takes time, and without root, the host's permissions protect its system directories.
+  const bool is_owned = ::access(mount.source.c_str(), W_OK) == 0;
+  return mount.read_only && (is_owned || !is_system_path(target)) ? lock_mount(target)
+                                                                  : Result<void>();
+}
+
+Result<void> hide_file(const std::string& path) {
+  constexpr const char* kEmpty = "/run/empty";
+  if (!cmdutil::path_exists(path)) return {};
+  std::ofstream(kEmpty).close();
+  SKIFF_CHECK(bind_into_node({kEmpty, path, true}, ""));
+  ::unlink(kEmpty);
+  return {};
 }
 
 // The contents of the node's /etc, by path.
@@ -115,8 +130,8 @@ std::map<std::string, std::string> plan_etc(const LocalCluster& cluster,
   }
   // The host's own entries come through DNS (host_names.hpp).
   out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") + kHostAddress + " " +
-                      kHostName + "\n" + kHostLoopbackAddress + " " + kHostLoopbackName + "\n" +
-                      machine_address(static_cast<int>(node_number(node))) + " " + node + "\n";
+                      kHostName + "\n" + machine_address(static_cast<int>(node_number(node))) +
+                      " " + node + "\n";
   for (int n = 1; n <= std::ssize(settings.node_settings); ++n)
     out["/etc/hosts"] += machine_address(n) + " " + settings.name_of_node(n) + "\n";
   out["/etc/hostname"] = settings.name_of_node(node_number(node)) + "\n";
@@ -149,6 +164,8 @@ Result<void> detach_host_root(const LocalCluster& cluster, const std::string& ho
   // The settings, the save and the executable decide what the next start shares and runs.
   const int r = sys::remount_read_only(sys::real_system(), cluster.directory().c_str());
   if (r < 0) return errno_error(-r, "failed to make " + cluster.directory() + " read-only");
+  SKIFF_CHECK(hide_file(cluster.file(kProxyFile)));
+  SKIFF_CHECK(lock_mount(cluster.directory()));
   if (::umount2(host_root.c_str(), MNT_DETACH) != 0)
     return errno_error(errno, "failed to unmount the host's file system");
   ::rmdir(host_root.c_str());
@@ -207,21 +224,6 @@ Result<void> join_cgroups(const std::vector<std::string>& files) {
   return {};
 }
 
-// Only the node itself may use kHostLoopbackAddress, not the pods behind it.
-Result<void> block_host_loopback() {
-  constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
-  nft::Rule rule;
-  rule.payload(nft::Base::network, kDestination, 4, nft::Reg{0})
-      .compare(nft::Compare::eq, nft::Reg{0}, IpAddress::parse(kHostLoopbackAddress)->view())
-      .verdict({nft::Verdict::Type::drop, ""});
-  nft::Batch batch(nft::Family::ipv4, "skiff-machine");
-  batch.add_table();
-  batch.add_chain("forward", nft::BaseChain{"filter", nft::Hook::forward, nft::kPriorityFilter});
-  batch.add_rule("forward", rule);
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  return nft::commit(*socket, std::move(batch));
-}
-
 Result<void> configure_network(const MachineStart& start) {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
@@ -247,8 +249,15 @@ Result<void> set_up(const MachineStart& start) {
   SKIFF_CHECK(redirect_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
+  UniqueFd layers;
+  if (!settings.image_cache) {
+    SKIFF_TRY(layers, runtime::listen_at(layer_socket(cluster, settings, start.number)));
+  }
   SKIFF_CHECK(enter_node_root(cluster, settings, start.name));
-  SKIFF_CHECK(block_host_loopback());
+  if (layers) {
+    const std::string store = cluster.file(start.name + "/images");
+    SKIFF_CHECK(runtime::start_layer_service(std::move(layers), store, ""));
+  }
   if (int r = sys::real_system().set_hostname(settings.name_of_node(start.number)); r < 0) {
     return errno_error(-r, "failed to set the host name");
   }

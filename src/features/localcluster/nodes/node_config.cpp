@@ -5,8 +5,6 @@
 #include <filesystem>
 
 #include "cluster/image_cache.hpp"
-#include "images/engine_images.hpp"
-#include "images/registry_logins.hpp"
 #include "network/host_names.hpp"
 #include "nodes/host_files.hpp"
 #include "nodes/node_settings.hpp"
@@ -22,7 +20,6 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/stored_formats.hpp"
 #include "skiff/lib/base/text.hpp"
-#include "skiff/node/runtime/local_node_settings.hpp"
 #include "skiff/program/agent/options.hpp"
 #include "skiff/program/server/options.hpp"
 
@@ -83,6 +80,15 @@ Result<api::Value> kubelet_configuration(const std::string& path, const api::Val
   return out;
 }
 
+// The host follows these paths, which a pod with a hostPath could replace.
+Result<void> refuse_links(const std::string& node_directory) {
+  for (const char* name : {"/images", "/root"}) {
+    if (std::error_code ec; std::filesystem::is_symlink(node_directory + name, ec))
+      return bad_request(node_directory + name + " is a symbolic link; remove it");
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<std::vector<std::string>> merge_server_flags(const std::vector<std::string>& stored,
@@ -130,12 +136,13 @@ Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::strin
 
 Result<std::string> write_node_config(const LocalCluster& cluster,
                                       const LocalClusterSettings& settings, int number,
-                                      const std::string& login_token, HostAccess access) {
+                                      const runtime::LocalNodeSettings& images, HostAccess access) {
   SKIFF_TRY(const auto flags, server::list_server_flags(settings.server_flags));
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   api::Value config = api::Value::object();
   const bool is_agent = number > settings.servers();
   for (const FlagSetting& flag : flags) {
+    if (flag.name == "registries") continue;  // the supervisor pulls
     // An agent's --token is its join token.
     if (is_agent && (!agent::is_agent_flag(flag.name) || flag.name.starts_with("token"))) continue;
     std::string value = convert_paths(flag, path_on_node);
@@ -165,6 +172,7 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
     config.set("tls-san", join(names, ","));
   }
   const std::string directory = cluster.file(node_name(number));
+  SKIFF_CHECK(refuse_links(directory));
   SKIFF_TRY(api::Value kubelet,
             kubelet_configuration(options.worker.kubelet_config, settings.of_node(number).kubelet));
   if (!settings.conventions.provider_prefix.empty() && !kubelet.has("providerID"))
@@ -178,18 +186,6 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
   SKIFF_CHECK(files::write_private(directory + "/kubelet-config.json", api::to_json(kubelet)));
   config.set("kubelet-config", directory + "/kubelet-config.json");
   SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
-  runtime::LocalNodeSettings images{.loopback_host = std::string(kHostLoopbackName)};
-  if (settings.logins) {
-    images.logins_url =
-        fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kLoginsPath);
-    images.logins_token = login_token;
-  }
-  if (settings.image_cache) images.cache = image_cache_of(cluster).root();
-  if (settings.image_cache && settings.logins) {
-    images.engine_url =
-        fmt::format("http://{}:{}{}", kHostLoopbackName, settings.registry_port, kEngineImagesPath);
-  }
-  if (number != 1) images.shared_store = cluster.file("node-1/images");
   SKIFF_CHECK(
       files::write_private(directory + "/images/local-node.json",
                            formats::kImageStoreSettings.with_version(api::record_json(images))));

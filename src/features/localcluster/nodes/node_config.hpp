@@ -9,6 +9,7 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/node/runtime/local_node_settings.hpp"
 
 namespace skiff::localcluster {
 
@@ -29,10 +30,10 @@ struct FlagPath {
 Result<std::vector<FlagPath>> paths_in_server_flags(const std::vector<std::string>& flags);
 
 // Prepares the data directory of node `number`, and returns the path of its --config file. Agents
-// get the server flags that they also have. `login_token` is that of RegistryLogins.
+// get the server flags that they also have.
 Result<std::string> write_node_config(const LocalCluster& cluster,
                                       const LocalClusterSettings& settings, int number,
-                                      const std::string& login_token, HostAccess access);
+                                      const runtime::LocalNodeSettings& images, HostAccess access);
 
 // skiff up --node-size [NODE:]RESOURCE=QUANTITY,...
 

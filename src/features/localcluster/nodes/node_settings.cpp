@@ -103,10 +103,10 @@ Result<void> add_node_settings(api::Value& config, const LocalCluster& cluster,
   }
   const std::string directory = node_name(number);
   if (!node.name.empty()) add("node-label", fmt::format("{}={}", kNodeDirectoryLabel, directory));
-  if (node.registries.empty()) return {};
-  const std::string path = cluster.file(directory + "/registries-config.json");
-  add("registries", path);
-  return files::write_private(path, api::to_json(node.registries));
+  // Version 0.2.0 gave the node its registry credentials in this file.
+  std::error_code ec;
+  std::filesystem::remove(cluster.file(directory + "/registries-config.json"), ec);
+  return {};
 }
 
 Result<std::vector<std::string>> server_arguments(const LocalCluster& cluster,

@@ -19,7 +19,7 @@ using Patterns = std::span<const char* const>;
 constexpr const char* kUnsavedOfCluster[] = {
     "cgroup",       "connect", "resolv.conf*",  "cluster.yaml*", "join-token*",
     "lock",         "log",     "ports*",        "proxy.env*",    "registry/uploads",
-    kSaveDirectory, "skiff",   kStoppingMarker, kDeletingMarker};
+    kSaveDirectory, "skiff",   kStoppingMarker, kDeletingMarker, "pulls"};
 constexpr const char* kUnsavedOfNode[] = {
     // The node's identity.
     "agent.json*", "copies", "kubeconfig*", "node.json*", "pki*", "raft", "server.json", "servers*",

@@ -13,6 +13,7 @@
 #include <functional>
 #include <set>
 
+#include "cluster/environment.hpp"
 #include "cluster/image_cache.hpp"
 #include "network/cluster_network.hpp"
 #include "nodes/squash_mount.hpp"
@@ -331,7 +332,7 @@ Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,
   }
   const auto of_host = [](const sys::TreeEntry& entry) {
     const bool is_address = entry.path == kPortRecordsFile || entry.path == kNetworkRecordFile;
-    return entry.path == "proxy.env" || is_address ? sys::Transfer::share : sys::Transfer::skip;
+    return entry.path == kProxyFile || is_address ? sys::Transfer::share : sys::Transfer::skip;
   };
   SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, of_host));
   if (!keeps_keys) return std::optional<store::Revision>();

@@ -18,6 +18,7 @@
 #include <cerrno>
 #include <csignal>
 
+#include "cluster/layer_services.hpp"
 #include "egress/datagram_egress.hpp"
 #include "egress/syn_gate.hpp"
 #include "network/cluster_network.hpp"
@@ -319,6 +320,8 @@ class NamespaceInit {
       ::close(control_);
       return run_machine(start);
     };
+    if (!serves_layers_) SKIFF_CHECK(start_cache_service(LocalCluster::at(start.directory)));
+    serves_layers_ = true;
     SKIFF_CHECK(mount_node_directories(start.directory));
     SKIFF_TRY(const pid_t pid, fork_prepared(kNamespaces, "node", attach, run));
     machines_[pid] = start.name;
@@ -344,6 +347,7 @@ class NamespaceInit {
   }
 
   int control_;
+  bool serves_layers_ = false;
   std::map<pid_t, std::string> machines_;
 };
 
@@ -396,7 +400,7 @@ std::string subordinate_ids_remedy() {
   return "this user has no range in /etc/subuid or /etc/subgid" + remedy;
 }
 
-Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
+Result<InitProcess> start_init(const IdMappings& mappings) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
     return errno_error(errno, "failed to create a socket");
@@ -405,10 +409,12 @@ Result<InitProcess> start_init(const IdMappings& mappings, int network_lock) {
   auto run = [&] {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     ::prctl(PR_SET_NAME, kNamespaceInitName);
-    ::close(ends[0]);
-    ::close(network_lock);
-    release_inherited_lock();  // it would also lead nodes to the host's files
-    return NamespaceInit(ends[1]).run();
+    // The supervisor's descriptors would lead nodes to the host's files and to its environment.
+    constexpr int kControl = STDERR_FILENO + 1;
+    ::dup2(ends[1], kControl);
+    ::closefrom(kControl + 1);
+    release_inherited_lock();
+    return NamespaceInit(kControl).run();
   };
   UniqueFd ours(ends[0]), theirs(ends[1]);
   SKIFF_TRY(const pid_t pid, fork_into_namespaces(mappings, kNamespaces, run));

@@ -12,11 +12,14 @@
 #include <set>
 #include <string>
 
+#include "cluster/environment.hpp"
 #include "cluster/image_cache.hpp"
+#include "cluster/layer_services.hpp"
 #include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
 #include "egress/datagram_egress.hpp"
 #include "egress/egress.hpp"
+#include "images/image_host.hpp"
 #include "images/registry.hpp"
 #include "network/host_link.hpp"
 #include "nodes/node_config.hpp"
@@ -26,6 +29,7 @@
 #include "ports/port_forwarding.hpp"
 #include "ports/service_proxy.hpp"
 #include "skiff/api/client/http_client.hpp"
+#include "skiff/api/client/kubeconfig.hpp"
 #include "skiff/api/wellknown/forwarded_ports.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
@@ -39,6 +43,7 @@
 #include "skiff/lib/pki/keys.hpp"
 #include "skiff/lib/pki/renewal.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
+#include "skiff/program/cmdutil/untrusted_kubeconfig.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 #include "skiff/program/daemon/heap_maintenance.hpp"
 #include "skiff/program/daemon/process.hpp"
@@ -149,6 +154,13 @@ Result<std::string> install_program(const LocalCluster& cluster, const std::stri
   return path;
 }
 
+Result<client::ClusterAccess> read_server_access(const LocalCluster& cluster) {
+  const std::string path = cluster.kubeconfig();
+  SKIFF_TRY(const auto config, client::Kubeconfig::load(client::KubeconfigFiles::named(path)));
+  SKIFF_CHECK(cmdutil::check_untrusted_kubeconfig(config.merged(), path));
+  return config.access("");
+}
+
 class Supervisor {
  public:
   Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
@@ -163,9 +175,7 @@ class Supervisor {
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
-        sessions_(host_sessions(static_cast<uid_t>(settings_.user))),
-        logins_(env_, settings_.logins, sessions_),
-        engines_(env_, cluster_, sessions_),
+        images_(env_, cluster_, settings_),
         service_proxy_(env_, init_client_, static_cast<uid_t>(settings_.user)),
         tasks_(env_.executor),
         changed_(env_.executor) {}
@@ -182,6 +192,8 @@ class Supervisor {
     balancers_.reset();
     if (ports_) co_await ports_->stop();
     if (shutting_down_) ::unlink(cluster_.file("ports").c_str());
+    ::kill(init_client_.pid(), SIGKILL);  // a pull may be waiting for a process in the cluster
+    co_await images_.stop();
     if (registry_) co_await registry_->stop();
     if (egress_) co_await egress_->stop();
     if (datagrams_) co_await datagrams_->stop();
@@ -204,6 +216,11 @@ class Supervisor {
     SKIFF_CO_CHECK(start_forwarding());
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_, settings_));
     tasks_.spawn("search domains", follow_search_domains());
+    SKIFF_CO_CHECK(images_.listen());
+    if (settings_.image_cache) {
+      SKIFF_CO_TRY(CacheWatch watch, CacheWatch::open(cluster_));
+      tasks_.spawn("image cache", follow_cache(std::move(watch)));
+    }
     SKIFF_CO_CHECK(start_servers(1));
     tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
@@ -232,8 +249,8 @@ class Supervisor {
 
   Result<void> open_ports() {
     const std::pair wanted(settings_.port, settings_.registry_port);
-    registry_ = std::make_unique<LocalRegistry>(
-        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user), logins_, engines_);
+    registry_ = std::make_unique<LocalRegistry>(env_, cluster_.file("registry"),
+                                                static_cast<uid_t>(settings_.user));
     SKIFF_CHECK(open_port(settings_.registry_port, choice_.fixed_registry_port,
                           [this](std::uint16_t port) -> Result<void> {
                             if (choice_.fixed_port && port == settings_.port)
@@ -265,6 +282,30 @@ class Supervisor {
     }
   }
 
+  // Containers have lost their files with the cache, and nodes their mounts of it. A node that
+  // starts finds out which images are gone.
+  Task<void> follow_cache(CacheWatch watch) {
+    for (;; co_await clock_.sleep_for(kCollectionInterval)) {
+      if (shutting_down_ || !watch.is_lost()) continue;
+      auto renewed = co_await blocking_.run([this] { return CacheWatch::open(cluster_); });
+      if (!renewed) {
+        log::warn("up", "failed to create the image cache", {{"error", renewed.error()}});
+        continue;
+      }
+      log::warn("up", "the image cache was deleted; restarting the nodes");
+      watch = std::move(*renewed);
+      restarting_ = running_;
+      for (const std::string& name : restarting_) (void)init_client_.stop_machine(name);
+      while (!restarting_.empty()) co_await changed_.wait();
+      if (const Result<void> started = start_servers(1); !started) {
+        print_err("skiff: {}\n", started.error().message);
+        request_exit();
+      }
+      settings_changed_ = true;  // starts the agents
+      changed_.notify_all();
+    }
+  }
+
   // Until the cluster has run, `setting` is only where the search for a port starts.
   Result<void> open_port(std::int64_t& setting, bool fixed,
                          const std::function<Result<void>(std::uint16_t)>& listen) {
@@ -284,8 +325,10 @@ class Supervisor {
         cgroups_ != nullptr && !size.empty()) {
       SKIFF_CHECK(cgroups_->set_limits(name, node_limits(size, cgroups_->layout())));
     }
+    const Result<runtime::LocalNodeSettings> images = images_.add_node(settings_, number);
     const Result<std::string> config =
-        write_node_config(cluster_, settings_, number, logins_.token(), host_access());
+        images ? write_node_config(cluster_, settings_, number, *images, host_access())
+               : images.error();
     if (!config) {
       const Code code = config.error().code;
       if (number == 1 || (code != Code::bad_request && code != Code::not_found))
@@ -352,7 +395,7 @@ class Supervisor {
   Task<void> connect() {
     constexpr Duration kPollInterval = 20ms;
     for (;; co_await clock_.sleep_for(kPollInterval)) {
-      auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
+      auto access = co_await blocking_.run([this] { return read_server_access(cluster_); });
       if (!access) continue;
       client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-supervisor");
       const auto response = co_await client_->request({.url = "/readyz"});
@@ -364,7 +407,7 @@ class Supervisor {
     co_await connect();
     if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
-    engines_.start(*client_);
+    images_.start(*client_);
     watch_nodes();
     start_load_balancers();
     tasks_.spawn("images", collect_replaced_images(env_, cluster_, client_.get(), &running_));
@@ -405,6 +448,7 @@ class Supervisor {
     running_.erase(name);
     if (shutting_down_ && !name.empty() && !running_.empty()) return;
     if (shutting_down_) return request_exit();
+    if (restarting_.erase(name) != 0) return changed_.notify_all();
     if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
     if (name.empty() || name == node_name(1))
       request_exit();  // without its server there is no cluster
@@ -455,10 +499,8 @@ class Supervisor {
   BlockingPool blocking_;
   Env env_;
   InitClient init_client_;
-  std::vector<HostSession> sessions_;
   std::unique_ptr<HostLink> host_link_;
-  RegistryLogins logins_;
-  EngineImages engines_;
+  ImageHost images_;
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> egress_;
   std::unique_ptr<DatagramEgress> datagrams_;
@@ -471,20 +513,23 @@ class Supervisor {
   TaskGroup tasks_;
   Signal changed_;
   std::set<std::string> running_;
+  std::set<std::string> restarting_;  // those of `running_` that follow_cache() has killed
   bool shutting_down_ = false;
   bool settings_changed_ = false;
   bool exiting_ = false;
 };
 
 Result<int> run_supervisor(const LocalCluster& cluster, const std::string& executable,
-                           PortChoice choice, std::vector<std::string> clusters) {
+                           PortChoice choice, std::vector<std::string> clusters,
+                           UniqueFd environment) {
   SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
   SKIFF_TRY(const UniqueFd network_lock, claim_network(cluster, settings, clusters));
   // This forks, so it must precede the first thread.
-  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings(), network_lock.get()));
+  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
+  SKIFF_CHECK(adopt_environment(std::move(environment)));
   int exit_code = 0;
   {
     asio::io_context io(1);
@@ -511,6 +556,8 @@ Result<int> supervisor_main(cmdutil::CommandLine& line) {
   PortChoice choice;
   line.add("fixed-port", &choice.fixed_port, "", "");
   line.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
+  std::int64_t environment = -1;
+  line.add("environment", &environment, "FD", "");
   line.set_name("skiff");
   line.allow_empty_arguments();  // values of server flags
   SKIFF_TRY(const auto words,
@@ -518,7 +565,7 @@ Result<int> supervisor_main(cmdutil::CommandLine& line) {
   daemon::raise_file_limit();
   ::umask(022);
   return run_supervisor(LocalCluster::at(words[0]), words[1], choice,
-                        {words.begin() + 2, words.end()});
+                        {words.begin() + 2, words.end()}, UniqueFd(static_cast<int>(environment)));
 }
 
 }  // namespace skiff::localcluster

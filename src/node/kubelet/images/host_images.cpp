@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "skiff/lib/http/client.hpp"
+#include "skiff/node/runtime/image_host.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -26,7 +27,7 @@ HostImages::HostImages(Env env, runtime::ImageService& images, const std::string
 
 Task<HostUpdate> HostImages::update(runtime::ImageReference name, std::function<void()> on_delay) {
   using enum HostUpdate::Outcome;
-  if (settings_.engine_url.empty() || !name.digest.empty() || images_.store() == nullptr)
+  if (settings_.engine_path.empty() || !name.digest.empty() || images_.store() == nullptr)
     co_return HostUpdate();
   const Result<runtime::Image> present = co_await images_.resolve(name.to_string());
   if (present && (present->pinned || present->origin > runtime::TagOrigin::host))
@@ -34,10 +35,9 @@ Task<HostUpdate> HostImages::update(runtime::ImageReference name, std::function<
   http::Query query;
   query.add("image", name.to_string());
   http::ClientRequest request;
-  request.url = settings_.engine_url + "?" + query.to_string();
-  request.headers.add("Authorization", "Bearer " + settings_.logins_token);
+  request.url = "http://host" + settings_.engine_path + "?" + query.to_string();
   request.timeout = 1h;  // for large images
-  http::Client client(env_, http::ClientOptions());
+  http::Client client(env_, {.connector = runtime::connector_to(settings_.host_socket)});
   auto finished = co_await race_for(client.request(std::move(request)),
                                     report_host_delay(env_.clock, std::move(on_delay)));
   SKIFF_ENSURE(finished, "the request for an image ended without a result");

@@ -3,6 +3,7 @@
 
 #include "image/digest.hpp"
 #include "image/state.hpp"
+#include "skiff/api/record.hpp"
 
 namespace skiff::runtime {
 
@@ -29,6 +30,8 @@ void ImageAccess::extend(const ImageAccess& other) {
   }
 }
 
+void ImageAccess::json_fields(api::JsonFields& f) { f.visit(identities_); }
+
 std::vector<std::string> RegistryAuth::identities() const {
   if (owner.empty()) return {};
   const std::string parts =
@@ -44,17 +47,29 @@ std::vector<std::string> Keyring::identities() const {
   return all;
 }
 
-bool ImageStore::State::may_read_layer(const std::string& diff_id,
-                                       const LayerOrigin& reader) const {
-  const std::vector<std::string> identities = reader.access.identities();
+static bool may_read_layers_of(const ImageRecord& image, const LayerOrigin& reader) {
   const auto same_repository = [prefix = reader.repository + "@"](const std::string& name) {
     return name.starts_with(prefix);
   };
+  return image.access.allows(reader.access.identities()) ||
+         std::ranges::any_of(image.digests, same_repository);
+}
+
+std::set<std::string> ImageStore::State::readable_layers(const LayerOrigin& reader) const {
+  std::set<std::string> out;
   for (const auto& [id, image] : index.images) {
-    if (std::ranges::count(image.layers, diff_id) == 0) continue;
-    if (image.access.allows(identities) || std::ranges::any_of(image.digests, same_repository)) {
+    if (may_read_layers_of(image, reader)) out.insert(image.layers.begin(), image.layers.end());
+  }
+  for (const std::string& id : damaged) out.erase(id);
+  return out;
+}
+
+bool ImageStore::State::may_read_layer(const std::string& diff_id,
+                                       const LayerOrigin& reader) const {
+  const std::vector<std::string> identities = reader.access.identities();
+  for (const auto& [id, image] : index.images) {
+    if (std::ranges::count(image.layers, diff_id) != 0 && may_read_layers_of(image, reader))
       return true;
-    }
   }
   const auto pending = origins.find(diff_id);
   return pending != origins.end() && (pending->second.access.allows(identities) ||

@@ -17,7 +17,10 @@ std::string supplied_key(const std::string& source, const std::string& digest) {
 Task<Result<UniqueFd>> ImageStore::State::hold_cache() {
   const auto self = shared_from_this();
   if (!disk.cache()) co_return UniqueFd();
-  co_return co_await layer_threads().run([this] { return disk.cache()->hold(); });
+  co_return co_await layer_threads().run([this] {
+    // The host creates the notes and claims itself.
+    return host.cache.empty() ? disk.hold() : disk.cache()->hold();
+  });
 }
 
 Task<void> ImageStore::State::adopt_cached(std::vector<std::string> diff_ids, LayerCheck check,
@@ -34,7 +37,9 @@ Task<void> ImageStore::State::adopt_cached(std::vector<std::string> diff_ids, La
         return target.cache()->recall(supplied_key(source, id)).has_value();
       };
       // Naming a layer in a manifest does not prove access to it.
-      if (reader && !has_supplied(reader->source) && !has_supplied(kPublicSource)) continue;
+      const bool is_readable =
+          !reader || (reader->readable_layers && reader->readable_layers->contains(id));
+      if (!is_readable && !has_supplied(reader->source) && !has_supplied(kPublicSource)) continue;
       if (!target.is_intact(id, suspect.contains(id) ? LayerCheck::content : check)) continue;
       target.record_use(id);
       found.push_back({id, target.layer_size(id)});

@@ -125,23 +125,21 @@ Result<ImageIndex> ImageDisk::open(const DamageReporter& report) const {
   // Layers contain untrusted setuid programs at paths that their author knows (CVE-2021-41103).
   if (::chmod(root_.c_str(), 0700) != 0) return errno_error(errno, "chmod " + root_);
   SKIFF_TRY(ImageIndex index, read_index(report));
-  std::erase_if(index.layers, [this](const auto& layer) {
-    return ::access(layer_path(layer.first).c_str(), F_OK) != 0 && errno == ENOENT;
-  });
+  std::erase_if(index.layers, [this](const auto& layer) { return !require_layer(layer.first); });
   const std::size_t lost = std::erase_if(index.images, [&](const auto& image) {
     const auto present = [&](const std::string& id) { return index.layers.contains(id); };
     if (std::ranges::all_of(image.second.layers, present)) return false;
     const auto& tags = image.second.tags;
     log::warn("runtime", "a layer of an image is missing; pull or import the image again",
               {{"image", tags.empty() ? image.first : *tags.begin()}});
-    if (report && !cache_) {
+    if (report) {
       report("", fmt::format("a layer of the image {} was missing; skiff removed the image, so "
                              "that it is pulled or preloaded again",
                              tags.empty() ? image.first : *tags.begin()));
     }
     return true;
   });
-  if (lost != 0 && !cache_) (void)write_index(index.encode());  // or the next start repeats this
+  if (lost != 0) (void)write_index(index.encode());  // or the next start repeats this
   migrate(index);
   return index;
 }
@@ -156,10 +154,14 @@ void ImageDisk::migrate(ImageIndex& index) const {
   }
 }
 
-// Version 0.2.0 noted in the cache which images it had copied from the host by itself.
+bool ImageDisk::came_from_engine(const std::string& hex) const {
+  if (service_) return service_->came_from_engine(hex);
+  return cache_ && cache_->recall("an engine supplied sha256:" + hex);
+}
+
 void ImageDisk::find_host_origins(ImageIndex& index) const {
   for (auto& [id, record] : index.images) {
-    if (!cache_ || !cache_->recall("an engine supplied " + id)) continue;
+    if (!came_from_engine(sha256_digest_hex(id))) continue;
     for (auto& [tag, origin] : record.origins) {
       if (origin == TagOrigin::loaded) origin = TagOrigin::host;
     }
@@ -268,7 +270,22 @@ Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view cont
   return files::write_private(blob_path(hex), content);
 }
 
+Result<UniqueFd> ImageDisk::hold() const {
+  if (service_) return service_->hold();
+  return cache_ ? cache_->hold() : UniqueFd();
+}
+
+Result<void> ImageDisk::require_layer(const std::string& id) const {
+  const auto is_absent = [](const std::string& path) {
+    return ::access(path.c_str(), F_OK) != 0 && errno == ENOENT;
+  };
+  // rm cannot delete the files of a container's other users, but it deletes the checksums.
+  if (!is_absent(layer_path(id)) && !(cache_ && is_absent(record_path(id)))) return {};
+  return Error{Code::not_found, "the layer sha256:" + id + " was removed"};
+}
+
 bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
+  if (service_) return service_->is_intact(id, check);
   const LayerChecksums record = read_layer_record(record_path(id));
   const std::string path = layer_path(id);
   if (::access(path.c_str(), F_OK) != 0 || needs_owners(path)) return false;
@@ -362,6 +379,10 @@ Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer&
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& digest, const UnpackLimits& limits) const {
+  if (service_) {
+    SKIFF_TRY(const std::uint64_t size, service_->unpack(source, diff_id, digest));
+    return NewLayer{diff_id, size};
+  }
   return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
     // Hashed here, which is in parallel with the child's work.
     Sha256 hash;
@@ -409,6 +430,7 @@ std::vector<std::string> generated_layer_ids(const std::vector<std::string>& dif
 
 Result<std::vector<std::string>> ImageDisk::generate_layers(
     const std::vector<std::string>& diff_ids) const {
+  if (service_) return service_->generate_layers(diff_ids);
   const std::vector<std::string> generated = generated_layer_ids(diff_ids);
   std::vector<std::string> ids, paths;
   const auto append = [&](const std::string& id) {

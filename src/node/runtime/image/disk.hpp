@@ -13,6 +13,7 @@
 #include "image/archive.hpp"
 #include "image/index.hpp"
 #include "image/layer.hpp"
+#include "image/layer_service.hpp"
 #include "skiff/lib/base/paced_work.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/node/runtime/image_cache.hpp"
@@ -33,15 +34,19 @@ struct CompressedLayerRetention {
 class ImageDisk {
  public:
   ImageDisk() = default;
-  // `confined`: see ImageOptions::confine_unpacking. `cache`: see LocalNodeSettings.
-  ImageDisk(std::string root, bool confined, const std::string& cache = "")
+  // `confined`: see ImageOptions::confine_unpacking. `cache`: see LocalNodeSettings. With a
+  // `socket`, the layer service there creates and checks the layers.
+  ImageDisk(std::string root, bool confined, const std::string& cache = "",
+            const std::string& socket = "")
       : root_(std::move(root)), confined_(confined) {
     if (!cache.empty()) cache_.emplace(cache);
+    if (!socket.empty()) service_.emplace(socket);
   }
 
   // With a cache, the caller must hold() it to create layers, and to use those that its index does
   // not list. Only the cache's owner removes them.
   const std::optional<ImageCache>& cache() const noexcept { return cache_; }
+  Result<UniqueFd> hold() const;  // empty without a cache
 
   std::string layer_path(const std::string& id) const { return layer_root() + "/layers/" + id; }
   std::string record_path(const std::string& id) const { return layer_root() + "/checksums/" + id; }
@@ -77,6 +82,10 @@ class ImageDisk {
   // Whether the layer still matches the checksum that was recorded when it was unpacked, and
   // unpacking it again would give its files no better owners.
   bool is_intact(const std::string& id, LayerCheck check) const;
+  // Fails with not_found if the layer is missing, or in a cache, has been deleted in part.
+  Result<void> require_layer(const std::string& id) const;
+  // Whether version 0.2.0 has copied the image with this ID from the host by itself.
+  bool came_from_engine(const std::string& hex) const;
   bool has_lost_owners(const std::string& id) const;  // see kLostOwnersFlag
   std::uint64_t layer_size(const std::string& id) const;
   void record_use(const std::string& id) const;  // as the modification time of record_path()
@@ -137,6 +146,7 @@ class ImageDisk {
   std::string root_;
   bool confined_ = true;
   std::optional<ImageCache> cache_;
+  std::optional<LayerService> service_;
 };
 
 // Code::conflict if a newer version wrote it.

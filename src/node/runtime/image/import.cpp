@@ -91,6 +91,15 @@ Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
 
 }  // namespace
 
+Result<std::string> read_archived_config(const std::string& path) {
+  const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to read " + path);
+  SKIFF_TRY(const ImageArchive archive,
+            ImageArchive::open(file.get(), UnpackLimits(), std::string(kArchitecture)));
+  if (archive.images().size() != 1) return invalid(path + " has several images");
+  return archive.images().front().config;
+}
+
 void restore_from_archive(const std::string& path, const ImageDisk& disk,
                           const ImageOptions& options, std::set<std::string>& wanted) {
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));

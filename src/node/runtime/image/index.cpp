@@ -84,6 +84,7 @@ void json_fields(api::JsonFields& f, Image& image) {
   f("size", image.size);
   f("pinned", image.pinned);
   f("replaced", image.replaced);
+  f.omit_empty("fromEngine", image.from_engine);
 }
 
 void json_fields(api::JsonFields& f, PullProgress& pull) {

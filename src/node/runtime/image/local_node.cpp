@@ -5,7 +5,6 @@
 
 #include "image/state.hpp"
 #include "skiff/api/format_version.hpp"
-#include "skiff/api/value.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 
@@ -38,23 +37,6 @@ Result<std::optional<SharedImages>> SharedImages::read(const std::string& root,
     }
   }
   return std::optional(std::move(out));
-}
-
-Task<Result<Keyring>> ImageStore::State::host_logins(ImageReference ref) {
-  Keyring out;
-  if (local_node.logins_url.empty()) co_return out;
-  http::Client client(env, http::ClientOptions());
-  http::ClientRequest request;
-  request.url = local_node.logins_url + "?image=" + http::percent_encode(ref.name());
-  request.headers.add("Authorization", "Bearer " + local_node.logins_token);
-  request.timeout = 90s;  // a credential helper may ask the user to unlock a keyring
-  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
-  if (response.status != 200) co_return unavailable(response.body);
-  SKIFF_CO_TRY(const api::Value configs, api::parse_json(response.body));
-  for (const api::Value& config : configs.items()) {
-    SKIFF_CO_CHECK(out.add_docker_config_json(api::to_json(config)));
-  }
-  co_return out;
 }
 
 Task<void> ImageStore::State::refresh_shared() {

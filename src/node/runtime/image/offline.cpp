@@ -26,12 +26,23 @@ Task<void> ImageStore::State::share_name(std::shared_ptr<Repository> repository,
       });
 }
 
-Task<Result<Image>> ImageStore::State::fetch_offline(std::shared_ptr<Repository> repository,
-                                                     ImageReference ref, std::string ns) {
+Task<std::optional<std::string>> ImageStore::State::cached_configuration(
+    std::shared_ptr<Repository> repository, ImageReference ref, std::string digest) {
+  if (!disk.cache()) co_return std::nullopt;
+  const std::string key = resolved_key(*repository, ref);
+  std::optional<std::string> note =
+      co_await env.blocking->run([&] { return disk.cache()->recall(key); });
+  if (note) note->erase(0, note->find('\n') + 1);
+  if (note && sha256_hex(*note) != sha256_digest_hex(digest)) note.reset();
+  co_return note;
+}
+
+Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::fetch_offline(
+    std::shared_ptr<Repository> repository, ImageReference ref) {
   const auto self = shared_from_this();
   const Error missing{Code::not_found, "the image cache does not have it"};
   if (!disk.cache()) co_return missing;
-  SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
+  SKIFF_CO_TRY(UniqueFd cache_hold, co_await hold_cache());
   std::optional<std::string> note;
   while (!note && repository->assume_next_credential()) {
     const std::string key = resolved_key(*repository, ref);
@@ -42,16 +53,15 @@ Task<Result<Image>> ImageStore::State::fetch_offline(std::shared_ptr<Repository>
   const std::string digest(next_token(config, '\n'));
   SKIFF_CO_TRY(ConfigDocument parsed, parse_config(config));
   const LayerOrigin reader{ref.name(), repository->access(), repository->source()};
-  const auto lease = co_await lease_layers(parsed.diff_ids);
+  auto lease = co_await lease_layers(parsed.diff_ids);
   co_await verify_layers(parsed.diff_ids, LayerCheck::metadata);
   co_await adopt_cached(parsed.diff_ids, LayerCheck::metadata, reader);
   const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader); };
   if (std::ranges::any_of(parsed.diff_ids, is_needed)) co_return missing;
   PendingImage pending = PendingImage::pulled(ref, digest, reader.access);
-  pending.pulled_for = std::move(ns);
   pending.config = config;
   pending.parsed = std::move(parsed);
-  co_return co_await add_image(std::move(pending));
+  co_return FetchedImage{std::move(pending), std::move(cache_hold), std::move(lease)};
 }
 
 Task<Result<Image>> ImageStore::pull_offline(std::string ref, Keyring keyring, std::string ns) {
@@ -61,7 +71,8 @@ Task<Result<Image>> ImageStore::pull_offline(std::string ref, Keyring keyring, s
   pull->progress.ref = std::move(ref);
   pull->ns = std::move(ns);
   pull->offline = true;
-  co_return co_await state->pull_with_mirrors(pull, std::move(keyring));
+  const State::Caller caller(pull);
+  co_return co_await state->pull_and_add(pull, std::move(keyring));
 }
 
 }  // namespace skiff::runtime

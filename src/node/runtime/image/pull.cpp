@@ -64,19 +64,6 @@ std::string download_name(std::string_view source, const Descriptor& layer) {
   return sha256_hex(fmt::format("{} {} {}", layer.digest, source, join(layer.urls, " ")));
 }
 
-Task<void> wait_abandoned(ImageStore::State::Pull* pull) {
-  while (pull->callers > 0) co_await pull->abandoned.wait();
-}
-
-// Only what waits for a registry is interrupted. The part file stays for the next pull.
-template <class T>
-Task<Result<T>> while_wanted(std::shared_ptr<ImageStore::State::Pull> pull, Task<Result<T>> task) {
-  std::optional<Result<T>> result = co_await race_for(std::move(task), wait_abandoned(pull.get()));
-  if (result) co_return std::move(*result);
-  pull->interrupted = true;
-  co_return Error{Code::canceled, "the image is no longer needed"};
-}
-
 // Returns once another pull's download of the layer has not received a chunk for a while.
 Task<void> wait_stalled(ImageStore::State* state, Descriptor layer) {
   const auto received = [&] {
@@ -266,7 +253,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
                                    std::string diff_id, std::string path) {
   auto& state = *fetch->state;
   const LayerDigests digests{diff_id, sha256_digest_hex(layer.digest)};
-  if (state.peers && !state.disk.cache()) {
+  if (state.peers) {
     auto got = co_await download_from_peers(fetch, layer, digests, path);
     if (got) {
       auto unpacked_layer = co_await unpack_download(fetch, digests, path);
@@ -369,9 +356,8 @@ Result<std::shared_ptr<http::Client>> ImageStore::State::client_for(
   return clients[registry] = std::move(created);
 }
 
-Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
-                                             std::shared_ptr<Repository> repository,
-                                             ImageReference ref) {
+Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::fetch(
+    std::shared_ptr<Pull> pull, std::shared_ptr<Repository> repository, ImageReference ref) {
   const auto self = shared_from_this();
   const std::string tag_or_digest = ref.digest.empty() ? ref.tag : ref.digest;
   if (!ref.digest.empty() && sha256_digest_hex(ref.digest).empty()) {
@@ -385,16 +371,18 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   pull->resolved = true;
   // Any request can be the first that needs a credential.
   const auto reader = [&] {
-    return LayerOrigin{ref.name(), repository->access(), repository->source()};
+    return LayerOrigin{ref.name(), repository->access(), repository->source(),
+                       pull->readable_layers};
   };
-  SKIFF_CO_TRY(const UniqueFd cache_hold, co_await hold_cache());
+  SKIFF_CO_TRY(UniqueFd cache_hold, co_await hold_cache());
   SKIFF_CO_TRY(auto manifest,
                co_await while_wanted(pull, platform_manifest(repository, *resolved, reader())));
-  SKIFF_CO_TRY(auto config, co_await while_wanted(
-                                pull, configuration(repository, manifest.config_digest, reader())));
+  SKIFF_CO_TRY(auto config,
+               co_await while_wanted(
+                   pull, configuration(repository, ref, manifest.config_digest, reader())));
   SKIFF_CO_TRY(auto config_document, parse_config(config));
   const std::vector<std::string>& diff_ids = config_document.diff_ids;
-  const auto lease = co_await lease_layers(diff_ids);
+  auto lease = co_await lease_layers(diff_ids);
   co_await verify_layers(diff_ids, pull->check);
   co_await adopt_cached(diff_ids, pull->check, reader());
   const auto is_needed = [&](const std::string& id) { return must_fetch(id, reader()); };
@@ -431,26 +419,28 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
 
   co_await share_name(repository, ref, resolved->digest, config);
   PendingImage pending = PendingImage::pulled(ref, resolved->digest, repository->access());
-  pending.pulled_for = pull->ns;
   pending.config = std::move(config);
   pending.manifest = manifest.source.document.value_or("");
   pending.parsed = std::move(config_document);
-  co_return co_await add_image(std::move(pending));
+  co_return FetchedImage{std::move(pending), std::move(cache_hold), std::move(lease)};
 }
 
-Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
-                                                         Keyring keyring) {
-  const std::string text = pull->progress.ref;
-  SKIFF_CO_TRY(ImageReference ref, ImageReference::parse(text));
+Result<ImageReference> ImageStore::State::qualified_name(const std::string& text) const {
+  SKIFF_TRY(ImageReference ref, ImageReference::parse(text));
   if (ref.registry.empty() && options.default_registry.empty()) {
-    co_return Error{Code::not_found,
-                    fmt::format("failed to pull image \"{}\": not found: it is not present locally "
-                                "and its name has no registry; import it (skiff image import), "
-                                "write the registry's host before its name, or configure a "
-                                "default registry",
-                                text)};
+    return Error{Code::not_found,
+                 fmt::format("failed to pull image \"{}\": not found: it is not present locally "
+                             "and its name has no registry; import it (skiff image import), "
+                             "write the registry's host before its name, or configure a "
+                             "default registry",
+                             text)};
   }
-  ref = normalize_reference(std::move(ref), options.default_registry);
+  return normalize_reference(std::move(ref), options.default_registry);
+}
+
+Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::pull_with_mirrors(
+    std::shared_ptr<Pull> pull, Keyring keyring) {
+  SKIFF_CO_TRY(const ImageReference ref, qualified_name(pull->progress.ref));
   keyring.add(options.keyring);
   std::string mirror_errors;
   Error last_error = unavailable("");
@@ -486,8 +476,8 @@ std::vector<Mirror> ImageStore::State::mirrors_of(const std::string& registry) c
   return {};
 }
 
-Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, ImageReference ref,
-                                                 Keyring keyring, std::optional<Mirror> mirror) {
+Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::pull_from(
+    std::shared_ptr<Pull> pull, ImageReference ref, Keyring keyring, std::optional<Mirror> mirror) {
   ImageReference source_ref = ref;
   if (mirror) {
     SKIFF_CO_TRY(const auto url, http::Url::parse(mirror->url));
@@ -502,96 +492,29 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   if (source_ref.registry != ref.registry && source_ref.registry != registry_host(ref.registry)) {
     settings.mirrored = ref.registry;
   }
-  if (!local_node.loopback_host.empty() && is_loopback_registry(source_ref.registry)) {
-    const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
-    const std::string registry_url = (tls ? "https://" : "http://") + source_ref.registry;
-    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror ? mirror->url : registry_url));
-    settings.endpoint =
-        fmt::format("{}://{}:{}{}", url.tls ? "https" : "http", local_node.loopback_host, url.port,
-                    url.target == "/" ? "" : url.target);
-  }
+  ImageReference address = source_ref;
+  if (host.locate) address.registry = host.locate(source_ref.registry);
+  if (const std::size_t at = settings.endpoint.find(source_ref.registry); at != std::string::npos)
+    settings.endpoint.replace(at, source_ref.registry.size(), address.registry);
   SKIFF_CO_TRY(const std::shared_ptr<http::Client> http, client_for(source_ref.registry, settings));
-  const Result<Keyring> logins = co_await host_logins(source_ref);
-  if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
+  std::vector<RegistryAuth> logins;
+  if (host.logins) logins = co_await host.logins(address);
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     // Each pull holds its documents for as long as its registry stalls.
     const auto bytes = std::min(static_cast<std::size_t>(options.limits.document_bytes),
                                 memory_share(Use::image_document));
-    auto repository = std::make_shared<Repository>(*http, source_ref, auths, settings, bytes);
-    return pull->offline ? fetch_offline(repository, ref, pull->ns) : fetch(pull, repository, ref);
+    auto repository = std::make_shared<Repository>(*http, address, auths, settings, bytes);
+    return pull->offline ? fetch_offline(repository, ref) : fetch(pull, repository, ref);
   };
   std::vector<RegistryAuth> auths = keyring.find(source_ref);
-  const bool has_logins = logins && !logins->empty();
-  if (has_logins) std::ranges::move(logins->find(source_ref), std::back_inserter(auths));
+  auths.insert(auths.end(), logins.begin(), logins.end());
   auto image = co_await fetch_with(auths);
   // An expired login must not keep the node from pulling a public image.
-  if (!image && image.error().code == Code::unauthorized && has_logins) {
+  if (!image && image.error().code == Code::unauthorized && !logins.empty()) {
     auto without_logins = co_await fetch_with(keyring.find(source_ref));
     if (without_logins) image = std::move(without_logins);
   }
   co_return std::move(image);
-}
-
-Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
-  const auto self = shared_from_this();
-  const auto pull = pulls.at(key);
-  const ScopeExit notify_waiters([&] {
-    if (!pull->result) pull->result = Error{Code::canceled, "the pull was cancelled"};
-    pulls.erase(key);
-    pull->done.notify_all();
-  });
-  const auto start_time = env.clock->now();
-  auto result = co_await pull_with_mirrors(pull, keyring);
-  // A new caller may have come while the downloads were ending.
-  while (!result && std::exchange(pull->interrupted, false) && pull->callers > 0)
-    result = co_await pull_with_mirrors(pull, keyring);
-  if (result) {
-    const auto took = std::chrono::duration<double>(env.clock->now() - start_time).count();
-    log::info("runtime", "pulled image",
-              {{"image", pull->progress.ref}, {"id", result->id}, {"seconds", took}});
-  } else if (Error error = result.error(); !pull->resolved && error.code != Code::invalid) {
-    if (error.reason != kRegistryCertificate) error.reason = kUnresolvedName;
-    result = std::move(error);
-  }
-  pull->result = std::move(result);
-}
-
-Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerCheck check,
-                                     std::string ns) {
-  const auto state = state_;
-  if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
-    const std::string tag = *builtin;
-    co_return co_await state->builtin_image(tag);
-  }
-  const std::string key =
-      fmt::format("{} {} {}", ref, keyring.fingerprint(), static_cast<int>(check));
-  const auto [entry, is_new] = state->pulls.try_emplace(key);
-  if (is_new) entry->second = std::make_shared<State::Pull>(state->env.executor);
-  const std::shared_ptr<State::Pull> pull = entry->second;
-  ++pull->callers;
-  const ScopeExit leave([&] {
-    if (--pull->callers == 0) pull->abandoned.notify_all();
-  });
-  if (is_new) {
-    pull->progress.ref = ref;
-    pull->check = check;
-    pull->ns = std::move(ns);
-    // The pull may finish, and be removed from `pulls`, before spawn() returns.
-    state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));
-  }
-  while (!pull->result) co_await pull->done.wait();
-  co_return *pull->result;
-}
-
-std::vector<PullProgress> ImageStore::pulls() const {
-  std::vector<PullProgress> out;
-  for (const auto& [key, pull] : state_->pulls) {
-    PullProgress& progress = out.emplace_back(pull->progress);
-    for (const auto& [digest, bytes] : state_->received) {
-      if (pull->awaited.contains(digest)) progress.done += bytes;
-    }
-  }
-  return out;
 }
 
 }  // namespace skiff::runtime

@@ -52,13 +52,15 @@ Task<Result<ImageManifest>> ImageStore::State::platform_manifest(
 }
 
 Task<Result<std::string>> ImageStore::State::configuration(std::shared_ptr<Repository> repository,
-                                                           std::string digest, LayerOrigin reader) {
+                                                           ImageReference ref, std::string digest,
+                                                           LayerOrigin reader) {
   const auto known = index.images.find(digest);
   if (known != index.images.end() && may_read_configuration(known->second, reader)) {
     auto read = [target = disk, hex = sha256_digest_hex(digest)] { return target.read_blob(hex); };
     Result<std::string> stored = co_await env.blocking->run(std::move(read));
     if (stored) co_return stored;  // otherwise the download repairs it
   }
+  if (auto cached = co_await cached_configuration(repository, ref, digest)) co_return *cached;
   co_return annotate(co_await repository->document(digest),
                      "failed to fetch the image configuration");
 }

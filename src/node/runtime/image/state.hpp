@@ -17,6 +17,7 @@
 #include "skiff/lib/base/keyed_mutex.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/http/client.hpp"
+#include "skiff/node/runtime/image_host.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/local_node_settings.hpp"
 
@@ -44,6 +45,8 @@ struct LayerOrigin {
   std::string repository;  // with its registry
   ImageAccess access;
   std::string source = {};  // Repository::source()
+  // Layers of the node for which the host pulls, whose access needs no proof. May be null.
+  std::shared_ptr<const std::set<std::string>> readable_layers = {};
 };
 // Stands for all sources that ask for no credential.
 inline constexpr const char* kPublicSource = "an open registry";
@@ -87,6 +90,20 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::string ns;
     bool offline = false;   // see ImageStore::pull_offline()
     bool resolved = false;  // a registry or a mirror has told which image has the name
+    std::shared_ptr<const std::set<std::string>> readable_layers;  // as in LayerOrigin
+  };
+  // Counts among the callers of a pull while it exists.
+  class Caller {
+   public:
+    explicit Caller(std::shared_ptr<Pull> pull) : pull_(std::move(pull)) { ++pull_->callers; }
+    Caller(const Caller&) = delete;
+    Caller& operator=(const Caller&) = delete;
+    ~Caller() {
+      if (--pull_->callers == 0) pull_->abandoned.notify_all();
+    }
+
+   private:
+    std::shared_ptr<Pull> pull_;
   };
   // Protects an incoming image's layers from removal.
   class Lease {
@@ -99,6 +116,13 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
    private:
     std::shared_ptr<State> state_;
     std::vector<std::string> layers_;
+  };
+
+  // A pulled image, with what keeps its layers in place until an index lists them.
+  struct FetchedImage {
+    PendingImage image;
+    UniqueFd cache_hold;
+    std::unique_ptr<Lease> lease;
   };
 
   // Waits for a removal that has already chosen its layers.
@@ -116,8 +140,6 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<void> remove_unused_layers();
   Image to_image(const ImageRecord& record, bool is_shared = false) const;
   Task<void> refresh_shared();
-  // On a node of a local cluster, the user's logins for the registry of `ref`.
-  Task<Result<Keyring>> host_logins(ImageReference ref);
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
   CompressedLayerRetention compressed_layer_retention() const;
@@ -126,6 +148,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from
   // the same repository, or of one that the pull's credential may use.
   bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;
+  std::set<std::string> readable_layers(const LayerOrigin& reader) const;  // all those, if intact
   bool must_fetch(const std::string& diff_id, const LayerOrigin& reader) const;
   // Whether a pull from `reader` may find `image` by a manifest's digest, without that manifest.
   bool may_identify(const ImageRecord& image, const LayerOrigin& reader) const;
@@ -158,9 +181,12 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   // Records for fetch_offline() that `repository` has resolved `ref` to this image.
   Task<void> share_name(std::shared_ptr<Repository> repository, ImageReference ref,
                         std::string digest, std::string config);
+  // The configuration of that image, if the same credential was used and it has this digest.
+  Task<std::optional<std::string>> cached_configuration(std::shared_ptr<Repository> repository,
+                                                        ImageReference ref, std::string digest);
   // Like fetch(), but makes no request.
-  Task<Result<Image>> fetch_offline(std::shared_ptr<Repository> repository, ImageReference ref,
-                                    std::string ns);
+  Task<Result<FetchedImage>> fetch_offline(std::shared_ptr<Repository> repository,
+                                           ImageReference ref);
   // Like Repository::manifest(), which it calls unless that repository has sent it before.
   Task<Result<Repository::Manifest>> cached_manifest(std::shared_ptr<Repository> repository,
                                                      std::string digest);
@@ -171,10 +197,15 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Result<std::shared_ptr<http::Client>> client_for(const std::string& registry,
                                                    const RegistrySettings& settings);
   Task<void> run_pull(std::string key, Keyring keyring);
-  Task<Result<Image>> pull_with_mirrors(std::shared_ptr<Pull> pull, Keyring keyring);
+  PullProgress progress_of(const Pull& pull) const;
+  Result<ImageReference> qualified_name(const std::string& text) const;
+  // Adds the image that one of the next two has fetched.
+  Task<Result<Image>> pull_and_add(std::shared_ptr<Pull> pull, Keyring keyring);
+  Task<Result<FetchedImage>> pull_on_host(std::shared_ptr<Pull> pull, Keyring keyring);
+  Task<Result<FetchedImage>> pull_with_mirrors(std::shared_ptr<Pull> pull, Keyring keyring);
   // From the registry itself, or from a mirror of it.
-  Task<Result<Image>> pull_from(std::shared_ptr<Pull> pull, ImageReference ref, Keyring keyring,
-                                std::optional<Mirror> mirror);
+  Task<Result<FetchedImage>> pull_from(std::shared_ptr<Pull> pull, ImageReference ref,
+                                       Keyring keyring, std::optional<Mirror> mirror);
   std::vector<Mirror> mirrors_of(const std::string& registry) const;
   // Follows indexes from `manifest`. With a `reader`, stops at an image that it may_identify().
   Task<Result<ImageManifest>> platform_manifest(std::shared_ptr<Repository> repository,
@@ -182,9 +213,10 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
                                                 std::optional<LayerOrigin> reader);
   // From this node if possible, and otherwise from the repository.
   Task<Result<std::string>> configuration(std::shared_ptr<Repository> repository,
-                                          std::string digest, LayerOrigin reader);
-  Task<Result<Image>> fetch(std::shared_ptr<Pull> pull, std::shared_ptr<Repository> repository,
-                            ImageReference ref);
+                                          ImageReference ref, std::string digest,
+                                          LayerOrigin reader);
+  Task<Result<FetchedImage>> fetch(std::shared_ptr<Pull> pull,
+                                   std::shared_ptr<Repository> repository, ImageReference ref);
 
   Env env;
   IsolatedCalls imports{env};  // opens archives
@@ -196,6 +228,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   bool sets_owners = false;  // can_set_owners()
   ImageIndex index;
   LocalNodeSettings local_node;
+  PullHost host;  // empty unless this is a HostPuller's
   SharedImages shared;
   std::map<std::string, std::uint64_t> unpacked;  // sizes of layers not yet in the index
   std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
@@ -222,5 +255,18 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::function<bool(const std::string&)> in_use;
   PeerLayerFetcher peers;  // may be empty
 };
+
+inline Task<void> wait_abandoned(ImageStore::State::Pull* pull) {
+  while (pull->callers > 0) co_await pull->abandoned.wait();
+}
+
+// Only what waits for a registry is interrupted. The part file stays for the next pull.
+template <class T>
+Task<Result<T>> while_wanted(std::shared_ptr<ImageStore::State::Pull> pull, Task<Result<T>> task) {
+  std::optional<Result<T>> result = co_await race_for(std::move(task), wait_abandoned(pull.get()));
+  if (result) co_return std::move(*result);
+  pull->interrupted = true;
+  co_return Error{Code::canceled, "the image is no longer needed"};
+}
 
 }  // namespace skiff::runtime

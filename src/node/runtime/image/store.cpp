@@ -103,6 +103,10 @@ Image ImageStore::State::to_image(const ImageRecord& record, bool is_shared) con
   image.access = record.access;
   image.replaced = record.replaced;
   image.imported = record.imported;
+  image.from_engine =
+      !record.tags.empty() && std::ranges::all_of(record.origins, [](const auto& tag) {
+        return tag.second == TagOrigin::host;
+      });
   image.wrong_owners = record.lost_owners && sets_owners && !record.digests.empty();
   for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(owner_disk.layer_path(id));
@@ -297,8 +301,8 @@ Task<Result<void>> ImageStore::open() {
   SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] {
     return LocalNodeSettings::read(root);
   }));
-  state->disk =
-      ImageDisk(state->options.root, state->options.confine_unpacking, state->local_node.cache);
+  state->disk = ImageDisk(state->options.root, state->options.confine_unpacking,
+                          state->local_node.cache, state->local_node.cache_socket);
   SKIFF_CO_TRY(const UniqueFd cache_hold, co_await state->hold_cache());
   auto read = [disk = state->disk, day_ago,
                report = state->options.report_damage]() -> Result<LoadedStore> {
