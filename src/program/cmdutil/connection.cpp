@@ -1,5 +1,6 @@
 #include "skiff/program/cmdutil/connection.hpp"
 
+#include <boost/asio/ip/tcp.hpp>
 #include <cerrno>
 
 #include "skiff/api/stored_json.hpp"
@@ -21,11 +22,25 @@ Result<client::ClusterAccess> read_access(const ClusterTarget& target) {
       access.error().message);
 }
 
+// The user cannot read the state of root's cluster, but its supervisor holds the API's port.
+Task<Result<void>> require_listening(Executor executor, RootCluster cluster) {
+  SKIFF_CO_TRY(const http::Url url, http::Url::parse(cluster.server));
+  boost::system::error_code ec;
+  const asio::ip::tcp::endpoint server(asio::ip::make_address(url.host, ec), url.port);
+  asio::ip::tcp::socket socket(executor);
+  if (!ec) co_await socket.async_connect(server, error_into(ec));
+  if (ec != asio::error::connection_refused) co_return Result<void>();
+  co_return unavailable(fmt::format(
+      R"(the cluster "{0}" of root is not running; run sudo skiff start {0})", cluster.name));
+}
+
 }  // namespace
 
 Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
   SKIFF_CO_TRY(const ClusterTarget target, selector.select());
   if (target.managed) SKIFF_CO_CHECK(target.managed->require_running());
+  if (target.root_cluster)
+    SKIFF_CO_CHECK(co_await require_listening(env.executor, *target.root_cluster));
   co_return co_await env.blocking->run([target] { return read_access(target); });
 }
 
