@@ -157,6 +157,15 @@ def test_only_the_disk_bounds_a_layer(registry):
 
 
 @pytest.mark.full
+def test_a_download_that_does_not_fit_leaves_nothing_behind(registry):
+    server = server_on(lambda place: file_systems.in_memory("tmpfs", place, "size=100m")).start_node()
+    large = images.layer_of(lastlog=bytes(100 << 20))
+    registry.push("download", "1", ["true"], [large], [gzip.compress(large, 0)])
+    assert "the layer needs" in server.skiff("image", "pull", "localhost:5000/download:1", ok=False).stderr
+    assert not list(server.data.glob("images/ingest/*.part"))
+
+
+@pytest.mark.full
 def test_zstd_with_a_large_window():
     def compress(data):
         return run("zstd", "--long=28", input=data, text=False).stdout

@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "image/disk_space.hpp"
 #include "image/early_unpack.hpp"
 #include "image/state.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
@@ -54,6 +55,11 @@ Result<void> write_chunk(const std::string& path, const std::string& data, bool 
   const UniqueFd file(
       ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (truncate ? O_TRUNC : O_APPEND), 0600));
   if (!file) return errno_error(errno, "failed to write " + path);
+  if (const std::uint64_t usable = usable_disk_bytes(file.get()); usable < data.size()) {
+    const std::uint64_t written = size_of(path);
+    ::unlink(path.c_str());  // the node needs the space more than a retry does
+    return exceeds_disk(written + data.size(), written + usable);
+  }
   return files::write_all(file.get(), data, path);
 }
 
@@ -99,6 +105,7 @@ Task<Result<Download>> claim_part_file(std::shared_ptr<Fetch> fetch, Descriptor 
 }
 
 bool is_retryable(const Error& e) {
+  if (e.reason == ErrorReason::from_errno(ENOSPC)) return false;
   return e.code == Code::unavailable || e.code == Code::timeout ||
          e.code == Code::too_many_requests;
 }
