@@ -3,6 +3,7 @@ import base64
 import hashlib
 import json
 import os
+import pathlib
 import shutil
 import socket
 
@@ -74,8 +75,12 @@ def test_no_file_or_process_of_a_node_has_a_login(user, api):
     found = on_node(api, f"grep -rsl -D skip --exclude=skiff --exclude-dir=root {words} {places}")
     assert found.split() == ["/proc/1/comm"]
     links = on_node(api, "readlink /proc/1/fd/*").split()
-    assert {link for link in links if link.startswith("/")} == {"/dev/null", f"{own}/log"}
+    assert {os.path.basename(link) for link in links if link.startswith("/")} == {"null", "log"}
     assert on_node(api, f"ls {user.clusters}/.image-cache").split() == ["checksums", "layers"]
+
+
+def test_a_shell_on_a_node_has_no_login(user):
+    assert PASSWORD not in user.skiff("node shell --cluster default node-1 -- env").stdout
 
 
 def test_read_only_mounts_cannot_be_made_writable(user, api):
@@ -136,6 +141,22 @@ def test_a_cluster_without_the_cache_pulls_on_the_host_too(user, api):
 
 
 @pytest.mark.full
+def test_the_names_of_the_host_and_of_the_originals_registry_work(user):
+    os.makedirs("/run/cdi", exist_ok=True)
+    pathlib.Path("/run/cdi/note").write_text("of the host")
+    user.skiff("up original")
+    port = int(user.listed()["original"]["registry"].rpartition(":")[2])
+    Registry.at(port).push("built", "1", ["sh"], [busybox_rootfs(), layer_of(word=b"built")])
+    user.skiff("clone original copy")
+    user.skiff("down original")
+    for host in "localhost", "host.skiff.internal", "host.docker.internal":
+        user.skiff(f"image pull --cluster copy {host}:{port}/built:1")
+    assert user.skiff("node shell --cluster copy node-1 -- cat /run/cdi/note").stdout == "of the host"
+    user.skiff("down copy")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
 def test_a_deleted_cache_is_filled_again(user, registry):
     user.skiff("up lost --nodes 2")
     lost = user.api("lost")

@@ -2,9 +2,11 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include <csignal>
+#include <map>
 
 #include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
@@ -118,10 +120,23 @@ Error execute(std::vector<std::string> command) {
   return errno_error(errno, "failed to run " + command.front());
 }
 
+// Pods can read the environment of a process on their node, and the shell's may have credentials.
+void reduce_environment() {
+  std::map<std::string, std::string> kept = {
+      {"PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}};
+  for (const char* name : {"HOME", "LANG", "SHELL", "TERM"})
+    kept[name] = cmdutil::getenv_or_empty(name);
+  ::clearenv();
+  for (const auto& [name, value] : kept) {
+    if (!value.empty()) ::setenv(name.c_str(), value.c_str(), 1);
+  }
+  ::prctl(PR_SET_DUMPABLE, 0);  // the rest stays in memory until the next exec
+}
+
 Result<int> run_node_shell(const LocalCluster& cluster, const std::string& node,
                            std::vector<std::string> command) {
   SKIFF_CHECK(enter_namespaces(cluster, node, {"net", "uts", "ipc", "pid", "mnt"}));
-  ::setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", 1);
+  reduce_environment();
   const pid_t child = ::fork();  // only a child enters the PID namespace
   if (child < 0) return errno_error(errno, "failed to start a process on " + node);
   if (child == 0) {
