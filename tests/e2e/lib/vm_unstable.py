@@ -48,6 +48,8 @@ sed -i 's|rootdirectory:.*|rootdirectory: /srv/registry|' /srv/registry.yml
 setsid docker-registry serve /srv/registry.yml >/dev/null 2>&1 &
 ip link add uplink up type dummy; ip address add 192.0.2.2/24 dev uplink; ip route add default via 192.0.2.1
 loginctl enable-linger you"""
+# Emulating these would take minutes. The first compiles the profiles of other programs.
+MASKED = "apparmor systemd-udev-trigger systemd-udevd systemd-hwdb-update systemd-journal-catalog-update".split()
 IMAGE = f"localhost:5000/{host_matrix.REPOSITORY}:{host_matrix.TAG}"
 
 
@@ -80,6 +82,7 @@ class Guest(vm.Machine):
         registry = images.Registry(sandbox.directory())
         host_matrix.publish(registry)
         registry.stop()
+        kernel_flags += "".join(f" systemd.mask={name}.service" for name in MASKED)
         self.start(
             ["qemu-system-x86_64", *vm.ACCELERATION, "-snapshot"],
             ["-serial", "chardev:shell"],
