@@ -31,7 +31,7 @@ ENGINES = {
 @pytest.fixture
 def registry():
     registry = images.Registry(sandbox.directory())
-    host_matrix.publish(registry)
+    host_matrix.publish(registry, has_link=False)
     return registry
 
 

@@ -102,11 +102,12 @@ class TestAppArmor:
         sysctl = "sysctl kernel.apparmor_restrict_unprivileged_unconfined"
         guest.run(f"apparmor_parser --skip-cache --replace <<'END'\n{RESTRICTED}\nEND")
         profiles = guest.run("ls /etc/apparmor.d; grep -v skiff-default /sys/kernel/security/apparmor/profiles | sort")
+        prepare = "sudo /usr/local/bin/skiff prepare"  # this system's sudo does not search that directory
         for command in ("check", "up") if who == "rootless" else ():
             refusal = guest.run("! (" + as_on_ubuntu(f"aa-exec -p restricted skiff {command}") + ")")
-            assert "AppArmor restricts user namespaces" in refusal and "sudo skiff prepare" in refusal
+            assert "AppArmor restricts user namespaces" in refusal and prepare in refusal
         assert "No clusters" in guest.sh(who, "skiff ls")
-        assert "/etc/apparmor.d/skiff:" in guest.run(as_on_ubuntu("sudo skiff prepare"))
+        assert "/etc/apparmor.d/skiff:" in guest.run(as_on_ubuntu(prepare))
         guest.sh("rootless", "! aa-exec -p restricted unshare --user true")
         guest.launcher = "aa-exec -p restricted" if who == "rootless" else ""
         with changed(guest, f"{sysctl}=1", f"{sysctl}=0"), cluster(guest, who):

@@ -17,7 +17,7 @@ SCRIPT += "echo written >/srv/own/new; cat /srv/own/new"
 EXPECTED = f"{SECOND_USER} /srv: kept opaque own twin /srv/opaque: new drwx------ {SECOND_USER} kept written"
 
 
-def image_layers():
+def image_layers(has_link=True):
     """The last one also links to a file of the second, and writes to one of its directories without declaring that."""
     return [
         images.busybox_rootfs(),
@@ -29,7 +29,7 @@ def image_layers():
         layer(
             *map(entry, ["srv/.wh.gone", "srv/.wh.gone-directory", "srv/opaque/.wh..wh..opq", "srv/opaque/new"]),
             entry("srv/own/file", uid=SECOND_USER),
-            hard_link("srv/twin", "srv/kept"),
+            hard_link("srv/twin", "srv/kept") if has_link else entry("srv/twin", b"kept\n"),
         ),
     ]
 
@@ -39,9 +39,9 @@ def write_archive(path, name=f"{REPOSITORY}:{TAG}"):
     images.docker_archive(path, name, ["sh", "-c", SCRIPT], layers=image_layers(), User=str(SECOND_USER))
 
 
-def publish(registry):
-    """Pushes the image to an images.Registry, as REPOSITORY:TAG."""
-    layers = image_layers()
+def publish(registry, has_link=True):
+    """Pushes the image to an images.Registry, as REPOSITORY:TAG. Docker refuses the link to another layer."""
+    layers = image_layers(has_link)
     config = images.image_config(layers, ["sh", "-c", SCRIPT], User=str(SECOND_USER))
     registry.push_image(REPOSITORY, TAG, config, [gzip.compress(one, 1, mtime=0) for one in layers], True)
 

@@ -132,8 +132,8 @@ class FirstHour:
     def without_uidmap_each_command_names_the_cause(self):
         system = self.system
         system.sh("skiff cache prune; sudo apt-get remove --yes uidmap")
-        assert re.search("MISS +subordinate IDs: .*uidmap.*sudo skiff prepare", system.sh("skiff check", ok=False))
-        assert "sudo skiff prepare" in system.sh("skiff up")
+        assert re.search("MISS +subordinate IDs: .*uidmap.*skiff prepare", system.sh("skiff check", ok=False))
+        assert "sudo /usr/local/bin/skiff prepare" in system.sh("skiff up")
         system.api("skiff").create(*ordinary_pods())
         for command in *(f"why {name}" for name in SCRIPTS), "status":
             wait_for(command, lambda: "uidmap" in system.sh(f"skiff {command}", ok=False), pause=1)

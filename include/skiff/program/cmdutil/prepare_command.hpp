@@ -14,15 +14,11 @@ inline std::string running_program() {
   return std::filesystem::read_symlink("/proc/self/exe", ec);
 }
 
-// Whether sudo finds the program by its name.
-inline bool is_system_program(const std::string& path) {
-  return path == "/usr/bin/skiff" || path == "/usr/local/bin/skiff";
-}
-
 // The shell command that prepares this host for the running binary.
 inline std::string prepare_command() {
   const std::string path = running_program();
-  const bool by_name = path.empty() || is_system_program(path);
+  // The PATH of sudo lacks /usr/local/bin on some systems.
+  const bool by_name = path.empty() || path == "/usr/bin/skiff";
   return "sudo " + (by_name ? "skiff" : shell_word(path)) + " prepare";
 }
 

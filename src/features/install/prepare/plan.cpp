@@ -6,7 +6,6 @@
 #include "skiff/lib/base/fnv.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/cmdutil/prepare_command.hpp"
 
 namespace skiff::install {
 namespace {
@@ -92,7 +91,7 @@ void plan_user_namespaces(const std::string& program, PreparationPlan& plan) {
     return;
   }
   plan_profile("skiff", "/usr/{,local/}bin/skiff", plan);
-  if (cmdutil::is_system_program(program)) return;
+  if (program == "/usr/bin/skiff" || program == "/usr/local/bin/skiff") return;
   if (is_literal_for_apparmor(program)) {
     plan_profile(fmt::format("skiff-at-{:016x}", fnv1a_64(program)), program, plan);
   } else {
