@@ -156,13 +156,24 @@ def push_zeros(registry, repository, megabytes):
 
 
 @pytest.mark.full
-def test_only_the_disk_bounds_a_layer(registry):
-    server = server_on(lambda place: file_systems.in_memory("tmpfs", place, "size=200m")).start_node()
-    server.skiff("image", "pull", push_zeros(registry, "fits", 100))  # a thousandth of that when compressed
-    server.api.create(busybox_pod("large", container={"image": push_zeros(registry, "large", 120)}))
-    server.api.wait_event("large", text="No space left")
+@pytest.mark.parametrize("who", ["rootless", "server"])
+def test_only_the_disk_bounds_a_layer(registry, who):
+    def small_disk(place):
+        file_systems.in_memory("tmpfs", place, "size=300m")
+
+    if who == "server":
+        node = server_on(small_disk).start_node()
+        api = node.api
+    else:
+        node = user_on(small_disk, who)
+        node.skiff("up")
+        api = node.api()
+    node.skiff("image", "pull", push_zeros(registry, "fits", 100))  # a thousandth of that when compressed
+    api.wait("serviceaccount", "default")
+    api.create(busybox_pod("large", container={"image": push_zeros(registry, "large", 201)}))
+    api.wait_event("large", text="No space left")
     explanation = wait_for(
-        "the cause", lambda: re.search("the layer needs.*\n.*", server.skiff("why", "pod/large", ok=False).stdout)
+        "the cause", lambda: re.search("the layer needs.*\n.*", node.skiff("why", "pod/large", ok=False).stdout)
     )
     assert "free disk space" in explanation[0] and "name" not in explanation[0]
 

@@ -11,6 +11,7 @@
 
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/file_system.hpp"
 #include "skiff/lib/linux/mount_attributes.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -46,6 +47,15 @@ Result<void> make_executable(const std::string& copy) {
   int r = sys::real_system().mount(original.c_str(), copy.c_str(), nullptr, MS_BIND, nullptr);
   if (r >= 0) r = sys::remount_read_only(sys::real_system(), copy.c_str());
   return r < 0 ? errno_error(-r, "failed to mount " + copy) : Result<void>();
+}
+
+// Containers whose images are copied run from the node's directory. The node itself cannot lift
+// noexec, because its mounts are locked. Neither can a rootless cluster.
+void allow_copied_images(const std::string& mount) {
+  struct statvfs status {};
+  if (::statvfs(mount.c_str(), &status) != 0 || (status.f_flag & ST_NOEXEC) == 0) return;
+  if (!sys::probe_file_system(fs::path(mount).parent_path()).no_overlay) return;
+  sys::real_system().mount(nullptr, mount.c_str(), nullptr, MS_REMOUNT | MS_BIND, nullptr);
 }
 
 }  // namespace
@@ -114,6 +124,7 @@ Result<void> mount_node_directories(const std::string& directory) {
     const int r =
         sys::real_system().mount(path.c_str(), path.c_str(), nullptr, MS_BIND | MS_REC, nullptr);
     if (r < 0 && r != -ENOENT) return errno_error(-r, "failed to mount " + path);
+    if (r >= 0) allow_copied_images(path);
   }
   return {};
 }
