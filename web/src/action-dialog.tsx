@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo } from "preact/hooks";
-import { type ApiError, callDashboard } from "./api";
+import { callDashboard, hasStatus } from "./api";
 import { Confirm } from "./components";
 import { type Field, Fields } from "./fields";
 import type { Kind } from "./kinds";
@@ -108,25 +108,27 @@ function ActionDialog({ request, close }: { request: Request; close: () => void 
 
   const act = (target: Meta, more: object) => callDashboard<Report>("act", { ...refOf(kind, target), uid: target.uid, action, ...more });
   const remaining = targets.filter((target) => !reportIn(results.value, target));
+  const isCount = (text: string | null) => /^\d{1,9}$/.test(text ?? "");
+  const wanted = isCount(typed.value) ? { replicas: Number(typed.value) } : {}; // without a number, the dry run keeps the current one
   const dryRun = (target: Meta) =>
-    act(target, {}).catch((e: unknown) => {
-      if (isUnanswered(e) || (e as ApiError).status === 401) throw e; // useRead() tries again
+    act(target, wanted).catch((e: unknown) => {
+      if (isUnanswered(e) || hasStatus(e, 401)) throw e; // useRead() tries again
       return failureText(e, true);
     });
-  const previews = useRead((abort) => askEach(remaining, abort, dryRun), String(attempts.value));
+  const previews = useRead((abort) => askEach(remaining, abort, dryRun), JSON.stringify([attempts.value, wanted]));
   const allowed = remaining.filter((target) => reportIn(previews.value, target));
   const sizes = [...new Set(allowed.map((target) => reportIn(previews.value, target)!.replicas))];
   const replicas = typed.value ?? (sizes.length === 1 ? String(sizes[0]) : "");
-  const complete = action !== "scale" || /^\d{1,9}$/.test(replicas);
+  const complete = action !== "scale" || isCount(replicas);
 
   const run = async () => {
-    typed.value = replicas;
     const more = action === "scale" ? { replicas: Number(replicas) } : {};
     const write = (target: Meta) => act(target, { ...more, plan: reportIn(previews.value, target)!.plan }).catch((e: unknown) => failureText(e, false));
     const answers = await askEach(allowed, closed.signal, write);
     results.value = new Map([...results.value, ...answers]);
     const reports = targets.flatMap((target) => reportIn(results.value, target) ?? []);
     if (reports.length < targets.length) {
+      typed.value = replicas;
       attempts.value++;
       const cancelled = closed.signal.aborted;
       if (targets.length === 1) throw new Error(cancelled ? (answers.get(targets[0]!) as string) : `${button} failed.`);

@@ -2,7 +2,8 @@
 
 import { signal } from "@preact/signals";
 
-// True while the server has no quorum and answers from its own copy of the data.
+// True while the server has no quorum and answers from its own copy of the data. Some answers, such as metrics, never
+// say so, and therefore only connection.ts resets it.
 export const stale = signal(false);
 
 export class ApiError extends Error {
@@ -12,6 +13,10 @@ export class ApiError extends Error {
   ) {
     super(message);
   }
+}
+
+export function hasStatus(error: unknown, status: number): boolean {
+  return error instanceof ApiError && error.status === status;
 }
 
 const STORED = "skiff.token";
@@ -57,7 +62,7 @@ export async function request(path: string, options: RequestOptions = {}): Promi
   const reads = init.method === "GET";
   if (reads) headers["Skiff-Allow-Stale"] = "true";
   const response = await fetch(path, init);
-  if (reads && response.ok) stale.value = response.headers.has("Skiff-Stale");
+  if (response.headers.has("Skiff-Stale")) stale.value = true;
   return response.ok ? response : throwApiError(response);
 }
 

@@ -1,11 +1,13 @@
 // Shared UI components.
 import type { ComponentChildren, JSX } from "preact";
 import type { ComponentType } from "preact";
-import { signal, useSignal } from "@preact/signals";
+import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
+import { ApiError, callDashboard } from "./api";
 import { discoveryStatus, rediscoverKinds } from "./kinds";
+import { useRead } from "./poll";
 import { notify } from "./state";
-import { hasData, LOADING, type Status } from "./status";
+import { hasData, type Status } from "./status";
 import { StatusLine } from "./status-view";
 
 export function Page(props: {
@@ -15,14 +17,16 @@ export function Page(props: {
   status?: Status;
   children: ComponentChildren;
 }): JSX.Element {
+  const loading = props.status?.state === "loading";
   return (
     <section class="page" data-state={props.status?.state}>
       <header>
         <h1>{props.title}</h1>
         <span class="note">{props.note}</span>
+        {loading && <StatusLine status={props.status} />}
         <div class="tools">{props.tools}</div>
       </header>
-      <StatusLine status={props.status} />
+      {!loading && <StatusLine status={props.status} />}
       {props.children}
     </section>
   );
@@ -44,20 +48,17 @@ export function UnknownKind({ plural }: { plural: string }): JSX.Element {
 
 // Loads a component on first use. Its identity is stable afterwards, so its state survives re-rendering.
 export function lazy<P extends object>(load: () => Promise<{ default: ComponentType<P> }>): ComponentType<P> {
-  const loaded = signal<ComponentType<P> | null>(null);
-  const failure = signal("");
+  let View: ComponentType<P> | undefined;
+  const missing = (e: Error) => Promise.reject(new ApiError(404, `reload this page, which may be from an earlier release of skiff (${e.message})`));
+  const read = async (abort: AbortSignal) => {
+    if (View) return;
+    // Browsers do not repeat a failed import, so an outage must fail another request first.
+    await callDashboard("cluster", {}, abort);
+    View = (await load().catch(missing)).default;
+  };
   return function Lazy(props: P) {
-    useEffect(() => {
-      if (loaded.value) return;
-      load().then(
-        (m) => (loaded.value = m.default),
-        (e: Error) => (failure.value = e.message),
-      );
-    }, []);
-    const View = loaded.value;
-    if (View) return <View {...props} />;
-    // Browsers do not repeat a failed import, and the file may belong to an earlier release of skiff.
-    return <StatusLine status={failure.value ? { state: "failed", reason: `reload this page (${failure.value})` } : LOADING} />;
+    const { status } = useRead(read, "");
+    return View ? <View {...props} /> : <StatusLine status={status} />;
   };
 }
 

@@ -1,6 +1,6 @@
 // Whether the page can reach the cluster, and waiting until it can.
 import { effect, signal } from "@preact/signals";
-import { ApiError, callDashboard, getJson, stale } from "./api";
+import { ApiError, callDashboard, request, stale } from "./api";
 import type { Status } from "./status";
 
 export type Connection = "connected" | "no-server" | "rejected" | "no-dashboard" | "logged-out";
@@ -35,8 +35,12 @@ async function statusOf(send: (abort: AbortSignal) => Promise<unknown>): Promise
 }
 
 async function probe(): Promise<Connection> {
-  // Every user may read this path. Unlike /version, it needs a quorum.
-  const server = await statusOf((abort) => getJson("/api", undefined, abort));
+  // Every user may read this path. Unlike /version, it tells whether the server has a quorum.
+  const server = await statusOf(async (signal) => {
+    const response = await request("/api", { signal });
+    stale.value = response.headers.has("Skiff-Stale");
+    await response.text();
+  });
   if (server === 0) return "no-dashboard";
   if (server !== 401) return server >= 500 ? "no-server" : "connected";
   return (await statusOf((abort) => callDashboard("cluster", {}, abort))) === 200 ? "rejected" : "logged-out";

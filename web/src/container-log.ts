@@ -3,7 +3,7 @@
 // The API can name only the current and the previous run, and a pod's status lags behind both. So the runs are read as one
 // sequence by time, and a response that does not repeat the last known line shows that another run has begun.
 import { signal } from "@preact/signals";
-import { ApiError, getJson } from "./api";
+import { getJson, hasStatus } from "./api";
 import { reconnected, sleep } from "./connection";
 import { type ContainerStatus, containerStatuses, describeExit, hasLog, type Termination } from "./container-status";
 import type { Doc } from "./live";
@@ -127,7 +127,7 @@ export class ContainerLog {
       const pod = await getJson<Doc>(`/api/v1/namespaces/${source.namespace}/pods/${source.pod}`, undefined, stopped);
       return pod.metadata.uid === uid ? containerStatuses(pod).find((s) => s.name === source.container)! : null;
     } catch (e) {
-      if (e instanceof ApiError && e.status === 404) return null;
+      if (hasStatus(e, 404)) return null;
       throw e;
     }
   }

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { isMap, isScalar, parse, parseDocument } from "yaml";
-import { ApiError, callDashboard, request } from "./api";
+import { ApiError, callDashboard, hasStatus, request } from "./api";
 import { Code, Diff, SideBySide } from "./code";
 import { draftAt, setDraft, useDraft } from "./drafts";
 import { pathOf } from "./kinds";
@@ -114,7 +114,7 @@ function ObjectEditor({ kind, doc }: ObjectProps): JSX.Element {
       }
     } catch (e) {
       review.value = null;
-      deleted.value = e instanceof ApiError && e.status === 404;
+      deleted.value = hasStatus(e, 404);
       problems.value = deleted.value ? [{ text: `${title} no longer exists. Your text is kept.` }] : problemsOf(failureText(e, !plan), sent.text);
     }
     busy.value = false;

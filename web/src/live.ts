@@ -1,7 +1,7 @@
 // List-and-watch client that keeps a collection up to date.
 import { batch, computed, type ReadonlySignal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
-import { getJson, stream } from "./api";
+import { getJson, hasStatus, stream } from "./api";
 import { checkConnection, reconnected, sleep, withConnection } from "./connection";
 import { revisionQuery } from "./state";
 import { afterFailure, hasData, isOutage, LIVE, LOADING, type Status } from "./status";
@@ -29,7 +29,7 @@ interface Event<T> {
 }
 
 // Splits a stream of text chunks into complete lines.
-export function lines(onLine: (line: string) => void): (text: string) => void {
+function lines(onLine: (line: string) => void): (text: string) => void {
   let rest = "";
   return (text) => {
     const all = (rest + text).split("\n");
@@ -46,6 +46,7 @@ const FRAME = 16;
 export interface Source<Page, T> {
   path: string; // without query
   query?: string;
+  single?: string; // the path of the only object that `query` selects; see named()
   accept?: string;
   // Extracts the items from a list page or a watch event's object.
   itemsOf: (page: Page) => T[];
@@ -94,6 +95,13 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
       query = "continue=" + encodeURIComponent(page.metadata.continue);
     }
   };
+  // A user may be allowed to get an object, but not to list it.
+  const getSingle = async (refusal: unknown) => {
+    if (!source.single || !hasStatus(refusal, 403)) throw refusal;
+    const page = await getJson<Page>(`${source.single}?${revisionQuery(revision)}`, accept, stopped.signal).catch((e) => (hasStatus(e, 404) ? null : Promise.reject(e)));
+    known = new Map((page ? source.itemsOf(page) : []).map((item) => [source.uidOf(item), item]));
+    return page?.metadata.resourceVersion ?? "";
+  };
   const take = (line: string) => {
     const event = JSON.parse(line) as Event<Page>;
     if (event.type === "ERROR") return endWatch();
@@ -117,7 +125,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
   const run = async () => {
     while (!stopped.signal.aborted) {
       try {
-        const version = await list();
+        const version = await list().catch(getSingle);
         if (stopped.signal.aborted) return;
         publish(LIVE);
         if (revision) return;
@@ -141,9 +149,9 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
   return { items, status: computed(() => withConnection(own.value)), stop };
 }
 
-// Watches while the component is mounted. `key` must change whenever `source` does.
-export function useLive<Page extends Listed, T>(source: Source<Page, T>, revision: number, key: string): Live<T> {
-  const live = useMemo(() => follow(source, revision), [key, revision]);
+// Watches while the component is mounted. `key` must change whenever `source` does. Without a source, there are no items.
+export function useLive<Page extends Listed, T>(source: Source<Page, T> | undefined, revision: number, key: string): Live<T> {
+  const live = useMemo(() => (source ? follow(source, revision) : { items: signal<T[]>([]), status: signal(LIVE), stop: () => {} }), [key, revision]);
   useEffect(() => live.stop, [live]);
   return live;
 }
@@ -164,7 +172,8 @@ export function objects<T extends { uid: string }>(path: string, reduce: (doc: D
   };
 }
 
-// Query parameter that selects one object of a collection.
-export function byName(name: string): string {
-  return "fieldSelector=" + encodeURIComponent("metadata.name=" + name.replace(/[\\,=]/g, "\\$&"));
+// Narrows a collection to one object.
+export function named<Page, T>(source: Source<Page, T>, name: string): Source<Page, T> {
+  const query = "fieldSelector=" + encodeURIComponent("metadata.name=" + name.replace(/[\\,=]/g, "\\$&"));
+  return { ...source, query, single: `${source.path}/${encodeURIComponent(name)}` };
 }

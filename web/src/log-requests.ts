@@ -1,5 +1,5 @@
 // The requests for a container's log. Responses are pieces of text in which each line begins with its time.
-import { ApiError, request, stream } from "./api";
+import { hasStatus, request, stream } from "./api";
 import { formatTime, START, timeOf } from "./log-lines";
 import type { LogSource } from "./log-store";
 
@@ -57,7 +57,7 @@ export async function* readPreviousLog(source: LogSource, since: number, abort: 
   try {
     yield* readLog(source, "previous", since, abort);
   } catch (e) {
-    if (!(e instanceof ApiError && e.status === 400)) throw e;
+    if (!hasStatus(e, 400)) throw e;
   }
 }
 

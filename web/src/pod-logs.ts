@@ -3,7 +3,7 @@ import { computed, effect, signal } from "@preact/signals";
 import { until, withConnection } from "./connection";
 import { ContainerLog } from "./container-log";
 import { type ContainerStatus, containerStatuses, whyNotRunning } from "./container-status";
-import { type Doc, follow, type Live, objects } from "./live";
+import { type Doc, follow, type Live, named, objects } from "./live";
 import { START } from "./log-lines";
 import type { Run } from "./log-requests";
 import { LogStore, MAX_LOG_BYTES } from "./log-store";
@@ -35,13 +35,13 @@ const isCurrent = ({ state }: Status) => state === "live" || state === "partial"
 
 function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
   const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, containers: containerStatuses(doc) });
-  const watch = (where: string, query: Record<string, string>) => follow(objects(`/api/v1/namespaces/${where}/pods`, reduce, String(new URLSearchParams(query))), 0);
-  if (!names) return [{ namespace, live: watch(namespace, { labelSelector: selector }) }];
+  const podsIn = (where: string, query = "") => objects(`/api/v1/namespaces/${where}/pods`, reduce, query);
+  if (!names) return [{ namespace, live: follow(podsIn(namespace, "labelSelector=" + encodeURIComponent(selector)), 0) }];
   const qualified = names.map((name) => (name.includes("/") ? name.split("/") : [namespace, name]));
   return [...Map.groupBy(qualified, ([where]) => where!)].map(([where, pods]) => ({
     namespace: where,
     names: new Set(pods.map(([, name]) => name!)),
-    live: watch(where, pods.length === 1 ? { fieldSelector: "metadata.name=" + pods[0]![1] } : {}),
+    live: follow(pods.length === 1 ? named(podsIn(where), pods[0]![1]!) : podsIn(where), 0),
   }));
 }
 

@@ -1,7 +1,7 @@
 // The names of all objects that the user may list, for the global search, and what could not be listed.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
-import { ApiError, getJson, request } from "./api";
+import { getJson, hasStatus, request } from "./api";
 import { type Kind, kinds, pathOf } from "./kinds";
 import type { Meta } from "./live";
 import { usePoll } from "./poll";
@@ -25,10 +25,6 @@ const PAGE = 2000;
 const PARALLEL_REQUESTS = 4; // of the six that a browser allows
 const INTERVAL = 3000; // milliseconds
 const NOT_ALLOWED = "Not allowed to list";
-
-function isForbidden(error: unknown): boolean {
-  return error instanceof ApiError && error.status === 403;
-}
 
 // False only if a request would certainly be refused.
 function mayList(rules: Rule[] | undefined, kind: Kind): boolean {
@@ -56,7 +52,7 @@ class Scan {
     try {
       if (mayList(await this.ownRules(), kind)) return { kind, objects: await this.names(pathOf(kind)), gap: "" };
     } catch (e) {
-      if (!isForbidden(e)) throw e;
+      if (!hasStatus(e, 403)) throw e;
     }
     const allowed: string[] = [];
     let objects: Listing["objects"] = [];
@@ -66,7 +62,7 @@ class Scan {
         objects = objects.concat(await this.names(pathOf(kind, name)));
         allowed.push(name);
       } catch (e) {
-        if (!isForbidden(e)) throw e;
+        if (!hasStatus(e, 403)) throw e;
       }
     }
     return { kind, objects, gap: allowed.length ? `Searched only in ${allowed.join(", ")}` : NOT_ALLOWED };
@@ -91,7 +87,7 @@ class Scan {
     try {
       names = (await this.names("/api/v1/namespaces")).map((n) => n.name);
     } catch (e) {
-      if (!isForbidden(e)) throw e;
+      if (!hasStatus(e, 403)) throw e;
     }
     return Promise.all([...new Set(names)].filter(Boolean).map(async (name) => ({ name, rules: await this.rules(name).catch(() => undefined) })));
   });

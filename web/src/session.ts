@@ -1,6 +1,6 @@
 // The login: a link's key is exchanged for a token, which the tabs of one origin share.
 import { signal } from "@preact/signals";
-import { ApiError, callDashboard, type Cluster, request, setToken, token } from "./api";
+import { callDashboard, type Cluster, hasStatus, request, setToken, token } from "./api";
 import { checkConnection, connection, sleep } from "./connection";
 import { cluster, notify } from "./state";
 
@@ -53,7 +53,7 @@ export async function keepLoggedIn(): Promise<never> {
   };
   await openLink(location.pathname + "#/overview");
   for (let stored = token; ; await sleep(ASK_INTERVAL)) {
-    if (stored && !entered.value) await adopt(stored).catch((e) => e instanceof ApiError && e.status === 401 && (stored = ""));
+    if (stored && !entered.value) await adopt(stored).catch((e) => hasStatus(e, 401) && (stored = ""));
     if (needsToken()) tabs.postMessage("token?");
   }
 }

@@ -5,7 +5,7 @@ import { Access } from "./access";
 import { Containers } from "./containers";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { LimitedText } from "./limited";
-import { byName, type Doc, useLive } from "./live";
+import { type Doc, named, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./rows";
@@ -22,7 +22,7 @@ const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
 function useFacts({ kind, doc }: ObjectProps): { facts: [string, string][]; status: Status } {
   const columns = useSignal<Column[]>([]);
   const path = pathOf(kind, doc.metadata.namespace);
-  const live = useLive(table(path, (c) => (columns.value = c), byName(doc.metadata.name)), viewRevision.value, path + doc.metadata.name);
+  const live = useLive(named(table(path, (c) => (columns.value = c)), doc.metadata.name), viewRevision.value, path + doc.metadata.name);
   const all = columns.value.map((c, i): [string, string] => [c.name, String(live.items.value[0]?.cells[i] ?? "")]);
   const facts = all.filter(([name, value]) => name !== "Name" && name !== "Age" && value !== "" && value !== "<none>");
   return { facts, status: live.status.value };

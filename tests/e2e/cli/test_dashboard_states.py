@@ -1,7 +1,10 @@
 """What the dashboard shows while the cluster, the user's rights and the login change behind it."""
+import contextlib
+
 import pytest
 
-from browser import each_flow
+from browser import Browser, each_flow
+from clusters import FEW_ELECTIONS, NO_NODE, Cluster
 from manifests import manifest
 
 pytestmark = [pytest.mark.full, pytest.mark.long]
@@ -19,3 +22,12 @@ def test_flow(run_flow, flow, api):
         api.create(*(event(f"normal-{i}", "Normal", "routine", 2021) for i in range(count)))
 
     run_flow(flow, fill_events=fill_events)
+
+
+@pytest.mark.isolated
+@each_flow("quorum_flows.mjs")
+def test_flow_with_two_servers(flow):
+    first, other = Cluster(*NO_NODE, *FEW_ELECTIONS, servers="ab").start().servers
+    api = first.api.create_namespace("quorum")
+    with contextlib.closing(Browser()) as browser:
+        browser.run(first, api, flow, stop_other=other.stop, start_other=lambda: bool(other.start()))

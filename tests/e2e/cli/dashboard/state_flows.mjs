@@ -261,4 +261,54 @@ export const flows = {
     await see("namespace: proxy");
     await api.delete("namespace", "proxy", { wait: false });
   },
+
+  async "an object that may be read but not listed has its page"({ page, open, see, api, cluster, actAs, namespace }) {
+    await api.create(configMap("own", { colour: "crimson" }), pod("talker", { command: ["sh", "-c", "echo speaking; sleep 1000"] }));
+    await actAs([{ apiGroups: [""], resources: ["configmaps", "pods", "pods/log"], verbs: ["get"] }]);
+    await open(`object/core/pods/${namespace}/talker/logs`);
+    await page.locator(".log-line", { hasText: "speaking" }).waitFor();
+    await open(`object/core/configmaps/${namespace}/own`);
+    await see("crimson");
+    await panel(page, "Details", "live").waitFor();
+    await api.patch("cm", "own", { data: { colour: "indigo" } });
+    await see("indigo");
+    await api.delete("cm", "own");
+    await page.getByText("Deleted", { exact: true }).waitFor();
+    await cluster.set_rights([]);
+    await see('cannot get resource "configmaps"');
+  },
+
+  async "a view that is first opened during an outage resumes"({ page, browser, open, see, cluster }) {
+    await cluster.stop_open();
+    await page.route("**/assets/*", (route) => route.abort()); // also those of SKIFF_WEB_DIST
+    await open("new");
+    await see("Failed to load: skiff open is not responding");
+    await page.unrouteAll();
+    await (await browser.newPage()).goto(await cluster.start_open());
+    await page.bringToFront();
+    await see("Enter manifests");
+  },
+
+  async "rejected credentials are not taken for an outage"({ page, open, see, row, api, actAs }) {
+    await actAs(reading("configmaps"));
+    await open("list/core/configmaps");
+    await row("kube-root-ca.crt").waitFor();
+    await api.delete("serviceaccount", "user");
+    await page.locator(".banner", { hasText: "no longer accepts your credentials" }).waitFor();
+    await see("Out of date: the API server rejects the credentials");
+  },
+
+  async "the word Loading covers nothing"({ page, open, api, namespace }) {
+    await api.create(pod("broken", absentImage));
+    await selector(page).selectOption(namespace);
+    await page.route(/\/page\/(traffic|entry-points)$/, () => {});
+    for (const [view, content] of [["traffic", ".traffic h2"], ["overview", ".problem"]]) {
+      await open(view);
+      await page.locator(content).first().waitFor();
+      const word = page.getByText("Loading…").first();
+      await word.waitFor();
+      const [above, below] = [await word.boundingBox(), await page.locator(content).first().boundingBox()];
+      assert.ok(above.y + above.height <= below.y, view);
+    }
+  },
 };

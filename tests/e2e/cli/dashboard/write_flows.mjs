@@ -3,6 +3,19 @@ import assert from "node:assert/strict";
 
 const SECRET_VALUES = /marlin|bWFybGlu|swordfish|c3dvcmRmaXNo/;
 const READ = ["get", "list", "watch"];
+const AT_MOST_FIVE = `
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: five}
+spec:
+  matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [deployments/scale]}]}
+  validations: [{expression: "object.spec.replicas <= 5", message: at most five}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: five}
+spec: {policyName: five, validationActions: [Deny]}
+`;
 
 const configMap = (name, data = {}) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name }, data });
 const dataOf = async ({ api }, name) => (await api.get("configmap", name)).data;
@@ -208,7 +221,14 @@ export const flows = {
       await page.getByLabel("Replicas").fill(bad);
       assert.ok(await dialogButton(t, "Scale").isDisabled(), bad);
     }
+    await api.create(AT_MOST_FIVE);
+    await t.eventually(() => assert.rejects(t.cluster.kubectl("scale", "deployment/first", "--replicas=6", "--dry-run=server"), /at most five/));
+    await page.getByLabel("Replicas").fill("6");
+    await inDialog(t, /first: .*at most five.*second: .*at most five/s);
+    assert.ok(await dialogButton(t, "Scale").isDisabled());
+    for (const kind of ["validatingadmissionpolicybinding", "validatingadmissionpolicy"]) await api.delete(kind, "five");
     await page.getByLabel("Replicas").fill("1");
+    await inDialog(t, "second: 3 → 1");
     await api.patch("deployment", "second", { spec: { replicas: 4 } });
     await dialogButton(t, "Scale").click();
     await inDialog(t, /first: scaled.*second: it has changed since the preview.*4 → 1.*1 of 2 failed/s);
@@ -264,7 +284,7 @@ export const flows = {
     assert.deepEqual([after.replicas, after.template.spec], [2, spec.template.spec]);
   },
 
-  async "a dialog reports an outage, lost rights and a deleted namespace"(t) {
+  async "a dialog reports an outage and lost rights"(t) {
     const { api, cluster, button } = t;
     const rights = (...verbs) => [{ apiGroups: [""], resources: ["configmaps"], verbs: [...READ, ...verbs] }];
     await api.create(configMap("app"));
@@ -281,14 +301,17 @@ export const flows = {
     await dialogButton(t, "Delete").click();
     await inDialog(t, "cannot delete resource");
     assert.ok(await api.find("configmap", "app"));
-    await button("Cancel").click();
-    await cluster.set_rights([], rights("delete"));
-    await button("Delete").click();
+  },
+
+  async "a dialog reports a deleted namespace"(t) {
+    await t.api.create(configMap("app"));
+    await t.open(`object/core/configmaps/${t.namespace}/app`);
+    await t.button("Delete").click();
     await dialogButton(t, "Delete").click({ trial: true });
-    await api.delete("configmap", "app");
-    await api.delete("namespace", t.namespace, { wait: false });
+    await t.api.delete("namespace", t.namespace);
     await dialogButton(t, "Delete").click();
-    await inDialog(t, /not found|no session|Unauthorized/);
+    await inDialog(t, `${t.namespace}/app: configmaps "app" not found`);
+    await inDialog(t, "Delete failed.");
   },
 
   async "an undo writes only what it has shown"(t) {
