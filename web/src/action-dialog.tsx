@@ -11,7 +11,7 @@ import { useRead } from "./poll";
 import { notify } from "./state";
 import { StatusLine } from "./status-view";
 import { pluralTitle } from "./text";
-import { failureText, isUnanswered, refOf, showDialog, titleOf } from "./writes";
+import { failureText, isUnanswered, refOf, showDialog, titleOf, Warnings } from "./writes";
 
 export const ACTIONS = {
   scale: { button: "Scale", done: "scaled", effect: "" },
@@ -89,9 +89,7 @@ function Target(props: { target: Meta; done: string; replicas: string; preview?:
         {refusal && <span class="refused">: {refusal}</span>}
         {parts.length > 0 && (refusal ? ". The new preview: " : ": ") + parts.join("; ")}
       </p>
-      {report?.warnings.map((warning) => (
-        <p class="warning-message">Warning: {warning}</p>
-      ))}
+      <Warnings of={report?.warnings} />
       {!!report?.fields.length && <Fields fields={report.fields} />}
     </>
   );

@@ -3,12 +3,13 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
 import { authorOf, type Change, changeFeed, type Changes, keyOf } from "./change-feed";
-import { Empty, Page, State } from "./components";
+import { Empty, Page, Search, State } from "./components";
 import { Fields } from "./fields";
 import { selectRevision } from "./history";
+import { listOptions } from "./list-options";
 import type { ObjectProps } from "./object-props";
 import { type Data, usePoll } from "./poll";
-import { linkTo, linkToObject, namespace, now, route } from "./state";
+import { linkToObject, namespace, now } from "./state";
 import { StatusLine } from "./status-view";
 import { age, clock } from "./text";
 import { askToUndo } from "./undo";
@@ -96,17 +97,12 @@ export function ChangesOf({ kind, doc }: ObjectProps): JSX.Element {
 
 export function History(): JSX.Element {
   const controllers = useSignal(false);
-  const typed = useSignal(route.value.query.get("q") ?? "");
-  const words = useSignal(typed.value);
-  useEffect(() => void (typed.value = route.value.query.get("q") ?? ""), [route.value]);
+  const { search, setSearch } = listOptions([]);
+  const words = useSignal(search);
   useEffect(() => {
-    const timer = setTimeout(() => (words.value = typed.value), TYPING_PAUSE_MS);
+    const timer = setTimeout(() => (words.value = search), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
-  }, [typed.value]);
-  const search = (text: string) => {
-    typed.value = text;
-    history.replaceState(null, "", linkTo("history") + (text && "?q=" + encodeURIComponent(text)));
-  };
+  }, [search]);
   const found = useChanges({ namespace: namespace.value, words: words.value, controllers: controllers.value });
   const place = namespace.value ? "namespace " + namespace.value : "all namespaces";
   return (
@@ -116,7 +112,7 @@ export function History(): JSX.Element {
       status={found.status}
       tools={
         <>
-          <input class="search" type="search" placeholder="Search  /" aria-label="Search" value={typed.value} onInput={(e) => search(e.currentTarget.value)} />
+          <Search value={search} set={setSearch} />
           <label class="switch">
             <input type="checkbox" checked={controllers.value} onChange={() => (controllers.value = !controllers.value)} />
             Include controllers

@@ -1,4 +1,5 @@
 // Summaries of nodes and pods for the cluster map, warnings and totals.
+import type { ContainerStatus } from "./container-status";
 import { type Doc, objects } from "./live";
 import type { Tone } from "./table";
 import { quantity } from "./text";
@@ -8,10 +9,10 @@ export interface Pod {
   name: string;
   namespace: string;
   node: string; // empty if unscheduled
+  owner?: string; // the UID of its controller
   workload: string; // name of the owning workload, without the pod template hash
   tone: Tone;
   reason: string; // short status, such as Running, CrashLoopBackOff or Unschedulable
-  message: string;
   cpu: number; // requested, in cores
   memory: number; // requested, in bytes
 }
@@ -27,11 +28,6 @@ export interface Node {
   pods: number;
 }
 
-interface ContainerStatus {
-  ready?: boolean;
-  state?: { waiting?: { reason?: string; message?: string }; terminated?: { reason?: string; message?: string } };
-}
-
 function workloadOf(pod: Doc): string {
   const owner = pod.metadata.ownerReferences?.find((o) => o.controller);
   if (!owner) return pod.metadata.name;
@@ -40,25 +36,23 @@ function workloadOf(pod: Doc): string {
   return owner.kind === "Job" ? owner.name.replace(/-\d{8,}$/, "") : owner.name; // strip a CronJob's timestamp suffix
 }
 
-function stateOf(pod: Doc): Pick<Pod, "tone" | "reason" | "message"> {
+function stateOf(pod: Doc): Pick<Pod, "tone" | "reason"> {
   const statuses: ContainerStatus[] = [
     ...(pod.status?.initContainerStatuses ?? []),
     ...(pod.status?.containerStatuses ?? []),
   ];
   const phase: string = pod.status?.phase ?? "Pending";
-  if (pod.metadata.deletionTimestamp) return { tone: "wait", reason: "Terminating", message: "" };
-  if (phase === "Succeeded") return { tone: "idle", reason: "Completed", message: "" };
+  if (pod.metadata.deletionTimestamp) return { tone: "wait", reason: "Terminating" };
+  if (phase === "Succeeded") return { tone: "idle", reason: "Completed" };
   const waiting = statuses.map((s) => s.state?.waiting).find((w) => w?.reason && !/Creating|Initializing/.test(w.reason));
-  if (waiting) return { tone: "bad", reason: waiting.reason!, message: waiting.message ?? "" };
+  if (waiting) return { tone: "bad", reason: waiting.reason! };
   const ended = statuses.map((s) => s.state?.terminated).find((t) => t?.reason && t.reason !== "Completed");
-  if (phase === "Failed" || ended) {
-    return { tone: "bad", reason: pod.status?.reason ?? ended?.reason ?? "Failed", message: pod.status?.message ?? "" };
-  }
-  const conditions: { type: string; status: string; reason?: string; message?: string }[] = pod.status?.conditions ?? [];
+  if (phase === "Failed" || ended) return { tone: "bad", reason: pod.status?.reason ?? ended?.reason ?? "Failed" };
+  const conditions: { type: string; status: string; reason?: string }[] = pod.status?.conditions ?? [];
   const unplaced = conditions.find((c) => c.type === "PodScheduled" && c.status === "False");
-  if (unplaced) return { tone: "wait", reason: unplaced.reason ?? "Unschedulable", message: unplaced.message ?? "" };
-  if (conditions.some((c) => c.type === "Ready" && c.status === "True")) return { tone: "good", reason: "Running", message: "" };
-  return { tone: "wait", reason: phase === "Running" ? "Not ready" : phase === "Pending" ? "Starting" : phase, message: "" };
+  if (unplaced) return { tone: "wait", reason: unplaced.reason ?? "Unschedulable" };
+  if (conditions.some((c) => c.type === "Ready" && c.status === "True")) return { tone: "good", reason: "Running" };
+  return { tone: "wait", reason: phase === "Running" ? "Not ready" : phase === "Pending" ? "Starting" : phase };
 }
 
 function podOf(doc: Doc): Pod {
@@ -69,7 +63,8 @@ function podOf(doc: Doc): Pod {
     memory += quantity(c.resources?.requests?.memory);
   }
   const { uid, name, namespace = "" } = doc.metadata;
-  return { uid, name, namespace, node: doc.spec.nodeName ?? "", workload: workloadOf(doc), cpu, memory, ...stateOf(doc) };
+  const owner = doc.metadata.ownerReferences?.find((o) => o.controller)?.uid;
+  return { uid, name, namespace, node: doc.spec.nodeName ?? "", owner, workload: workloadOf(doc), cpu, memory, ...stateOf(doc) };
 }
 
 function nodeOf(doc: Doc): Node {

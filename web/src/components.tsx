@@ -141,6 +141,11 @@ export function Confirm(props: {
   );
 }
 
+// The key "/" moves the focus here.
+export function Search({ label = "Search", value, set }: { label?: string; value: string; set: (text: string) => void }): JSX.Element {
+  return <input class="search" type="search" placeholder="Search  /" aria-label={label} value={value} onInput={(e) => set(e.currentTarget.value)} />;
+}
+
 export function State({ tone, children }: { tone: string; children: ComponentChildren }): JSX.Element {
   return <span class={"state " + tone}>{children}</span>;
 }

@@ -25,6 +25,7 @@ export interface ContainerLogOptions {
   uid: string; // of the pod
   run: Run; // "previous" is read once
   isNew: boolean; // the pod has appeared while the page was open, so all of its log is read
+  isInit: boolean;
   store: LogStore;
   stopped: AbortSignal;
 }
@@ -41,6 +42,8 @@ export class ContainerLog {
   private openRun = 0; // the restart count of the first run whose exit has not been noted
   private openRunEnd?: number; // the time of its last line, once a later run has been seen
   private notedUntil = START; // the time of the last line of the run before it
+  private hasExited = false;
+  private leftAt?: number; // when the pod left the watch, in milliseconds
   private missing = ""; // why the earlier lines cannot be read
   private changed = new AbortController();
   private readonly opened = Promise.withResolvers<void>();
@@ -56,6 +59,7 @@ export class ContainerLog {
   update(container: ContainerStatus | null): void {
     const before = this.container.peek();
     this.container.value = container;
+    this.leftAt = container ? undefined : (this.leftAt ?? Date.now());
     if (phaseOf(container) !== phaseOf(before)) this.changed.abort();
   }
 
@@ -82,7 +86,7 @@ export class ContainerLog {
   }
 
   private async run(first: ContainerStatus): Promise<void> {
-    const { run, isNew, stopped } = this.options;
+    const { run, isNew, isInit, stopped } = this.options;
     let begin = !isNew && hasLog(first);
     if (!begin) this.opened.resolve();
     for (let known: ContainerStatus | null = first; !stopped.aborted; known = null) {
@@ -100,7 +104,8 @@ export class ContainerLog {
         });
         this.succeed();
         if (run === "previous") return;
-        if (!container) return this.noteEnd("ended, because the pod was deleted");
+        if (!container) return isInit && this.hasExited ? undefined : this.noteEnd("was deleted with its pod");
+        this.hasExited = !!container.state?.terminated;
         if (!isWatched) this.noteEnd("is no longer followed, because the pod no longer matches");
         if (container.state?.running && this.container.peek()) await this.follow(changed);
         else if (!changed.aborted) await new Promise((resolve) => changed.addEventListener("abort", resolve));
@@ -261,6 +266,6 @@ export class ContainerLog {
   private noteEnd(text: string): void {
     const { store, source } = this.options;
     this.finishLine();
-    store.note(source, store.latest, text);
+    store.note(source, Math.max(this.cursor.time, 1000 * (this.leftAt ?? Date.now())), text);
   }
 }

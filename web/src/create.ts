@@ -15,7 +15,14 @@ export interface Creation {
   subject: string; // such as "ConfigMap app in shop"
   manifest: Manifest;
   error?: string;
+  warnings?: string[];
   earlier?: boolean; // an earlier attempt has created it
+}
+
+// Each header has the form: 299 - "TEXT".
+function warningsOf({ headers }: Response): string[] {
+  const bytes = Uint8Array.from(headers.get("Warning") ?? "", (c) => c.charCodeAt(0));
+  return [...new TextDecoder().decode(bytes).matchAll(/"((?:[^"\\]|\\.)*)"/g)].map(([, text]) => text!.replace(/\\(.)/g, "$1"));
 }
 
 async function create(manifest: Manifest, defaultNamespace: string, dryRun: boolean): Promise<Creation> {
@@ -32,7 +39,7 @@ async function create(manifest: Manifest, defaultNamespace: string, dryRun: bool
     const version = encodeURIComponent(apiVersion.slice(apiVersion.indexOf("/") + 1));
     const response = await request(`${pathOf({ ...kind, version }, namespace)}?${query}`, { method: "POST", body: json });
     const created = (await response.json()) as { metadata: { name: string } };
-    return { subject: `${manifest.kind} ${created.metadata.name}${place}`, manifest };
+    return { subject: `${manifest.kind} ${created.metadata.name}${place}`, manifest, warnings: warningsOf(response) };
   } catch (e) {
     return { subject: `${manifest.kind} ${name}${place}`, manifest, error: failureText(e, dryRun) };
   }

@@ -12,7 +12,7 @@ import type { ObjectProps } from "./object-props";
 import { useRead } from "./poll";
 import { isHistorical, linkToObject, notify, revisionQuery, viewRevision } from "./state";
 import { StatusLine } from "./status-view";
-import { failureText, refOf, titleOf } from "./writes";
+import { failureText, refOf, titleOf, Warnings } from "./writes";
 import { duplicateFields, type Problem, problemsOf, problemText } from "./yaml-problems";
 
 // From src/features/dashboard/object_edit.cpp, which describes the fields.
@@ -156,9 +156,7 @@ function ObjectEditor({ kind, doc }: ObjectProps): JSX.Element {
           Nothing was applied, because the object has changed since your review. This is the new result.
         </p>
       )}
-      {shown?.warnings.map((warning) => (
-        <p class="warning-message">Warning: {warning}</p>
-      ))}
+      <Warnings of={shown?.warnings} />
       {problems.value.length > 0 && (
         <p class="error-message problems" role="alert" tabIndex={0}>
           {problems.value.map(problemText).join("\n")}

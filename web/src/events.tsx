@@ -11,6 +11,7 @@ import { linkToObject, viewRevision, namespace, now } from "./state";
 import { hasData } from "./status";
 import { StatusLine } from "./status-view";
 import { age } from "./text";
+import { titleOf } from "./writes";
 
 interface EventRow {
   uid: string;
@@ -50,8 +51,9 @@ function EventLine({ event: r, withObject }: { event: EventRow; withObject: bool
       <span class="dim when">{age(r.time, now.value)}</span>
       <State tone={r.warning ? "wait" : "idle"}>{r.reason}</State>
       {withObject && (
-        <a href={kind && linkToObject(kind, r.namespace, r.name)}>
-          {r.kind} {r.name}
+        <a href={kind && linkToObject(kind, r.namespace, r.name)} title={titleOf(r.kind, r)}>
+          {r.kind} {!namespace.value && r.namespace && r.namespace + "/"}
+          {r.name}
         </a>
       )}
       <span class="grow">{r.message}</span>
@@ -104,7 +106,7 @@ export function Events(): JSX.Element {
 
 export function EventsOf({ doc }: ObjectProps): JSX.Element {
   const { name, uid, namespace: ns } = doc.metadata;
-  const selector = `involvedObject.name=${name},` + (doc.kind === "Node" ? "involvedObject.kind=Node" : `involvedObject.uid=${uid}`);
+  const selector = doc.kind === "Node" ? `involvedObject.name=${name},involvedObject.kind=Node` : `involvedObject.uid=${uid}`;
   const path = ns ? `/api/v1/namespaces/${ns}/events` : "/api/v1/events";
   const { status, events } = useEvents(path, "fieldSelector=" + encodeURIComponent(selector));
   return (

@@ -1,7 +1,7 @@
 // Shows the differences that `skiff open` has computed and masked, as `skiff history` does.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { countOf } from "./text";
+import { countOf, short } from "./text";
 
 // A side is absent if the field was added or removed.
 export interface Field {
@@ -16,7 +16,7 @@ const SHORT_VALUE = 90; // characters
 function FieldLine({ path, before, after }: Field): JSX.Element {
   const whole = useSignal(false);
   const long = [before, after].some((value) => value && value.length > SHORT_VALUE);
-  const shown = (value: string) => (whole.value || value.length <= SHORT_VALUE ? value : value.slice(0, SHORT_VALUE) + "…");
+  const shown = (value: string) => (whole.value ? value : short(value, SHORT_VALUE));
   const style = whole.value ? "whole" : undefined;
   return (
     <li>

@@ -1,5 +1,6 @@
 // Helm's release records: one Secret per revision, whose `release` key holds base64-encoded, gzipped JSON.
 import { parseDocument, stringify } from "yaml";
+import { short } from "./text";
 
 export interface Release {
   chart: string;
@@ -35,7 +36,7 @@ async function gunzip(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
 // `data` is the value of `release` as the API returns it.
 export async function decodeRelease(data: string): Promise<Release> {
   const text = (value: unknown) => (typeof value === "string" ? value : "");
-  const field = (value: unknown) => text(value).slice(0, MAX_FIELD_LENGTH);
+  const field = (value: unknown) => short(text(value), MAX_FIELD_LENGTH);
   try {
     const bytes = Uint8Array.from(atob(atob(data)), (c) => c.charCodeAt(0));
     const { chart, info, config, manifest } = JSON.parse(bytes[0] === 0x1f ? await gunzip(bytes) : new TextDecoder().decode(bytes));

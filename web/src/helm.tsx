@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { getJson } from "./api";
-import { Empty, Page, Panel, State } from "./components";
+import { Empty, Page, Panel, Search, State } from "./components";
 import { reconnected } from "./connection";
 import { decodeRelease, harmlessDescription, objectsOf, type Release, toYaml } from "./helm-release";
 import { kindOf } from "./kinds";
@@ -87,7 +87,7 @@ function Releases(): JSX.Element {
       title="Helm releases"
       note={hasData(live.status.value) && rows.length}
       status={live.status.value}
-      tools={<input class="search" type="search" placeholder="Search  /" aria-label="Search" value={search} onInput={(e) => setSearch(e.currentTarget.value)} />}
+      tools={<Search value={search} set={setSearch} />}
     >
       <Rows
         columns={LIST_COLUMNS}

@@ -13,7 +13,7 @@ import { isNarrow, linkTo, linkToObject, viewRevision, namespace, route } from "
 import { hasData } from "./status";
 import { type Column, matches, type Row, table } from "./table";
 import { countOf, pluralTitle } from "./text";
-import { Page, UnknownKind } from "./components";
+import { Page, Search, UnknownKind } from "./components";
 
 const MAX_LOG_PODS = 100; // each container takes one of the browser's 255 WebSockets
 const USAGE_COLUMNS: Column[] = [
@@ -70,14 +70,7 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
       tools={
         <>
           {isPods && words.length > 0 && !targets.length && <LogsLink pods={rows} />}
-          <input
-            class="search"
-            type="search"
-            placeholder="Search  /"
-            aria-label="Search"
-            value={search}
-            onInput={(e) => setSearch(e.currentTarget.value)}
-          />
+          <Search value={search} set={setSearch} />
           <label class="switch">
             <input type="checkbox" checked={wide} onChange={() => setWide(!wide)} />
             Wide

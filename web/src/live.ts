@@ -164,12 +164,13 @@ interface ObjectPage extends Listed {
 
 // A source of full objects, of which only the result of `reduce` is kept.
 export function objects<T extends { uid: string }>(path: string, reduce: (doc: Doc) => T, query = ""): Source<ObjectPage, T> {
-  return {
-    path,
-    query,
-    itemsOf: (page) => (page.items ?? [page as unknown as Doc]).map(reduce),
-    uidOf: (item) => item.uid,
-  };
+  const whole = documents(path, query);
+  return { ...whole, itemsOf: (page) => whole.itemsOf(page).map(reduce), uidOf: (item) => item.uid };
+}
+
+// A source of whole objects.
+export function documents(path: string, query = ""): Source<ObjectPage, Doc> {
+  return { path, query, itemsOf: (page) => page.items ?? [page as unknown as Doc], uidOf: (doc) => doc.metadata.uid };
 }
 
 // Narrows a collection to one object.

@@ -35,7 +35,6 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 export class LogStore {
   readonly blocks: (Block | null)[] = []; // null once dropped
   droppedLines = 0; // the oldest ones, to stay within `maxBytes`
-  latest = 0; // the time of the last row
   private bytes = 0;
 
   constructor(
@@ -87,7 +86,6 @@ export class LogStore {
   private push(source: LogSource, { times, texts }: Lines, isNote: boolean): void {
     const block = { source, times: new Float64Array(times), text: encoder.encode(texts.join("\n")), isNote };
     this.blocks.push(block);
-    this.latest = Math.max(this.latest, block.times.at(-1)!);
     this.bytes += bytesOf(block);
     if (this.bytes > this.maxBytes) this.dropOldest();
     this.changed();
@@ -115,6 +113,7 @@ export class LogSelection {
   constructor(
     private readonly store: LogStore,
     words: string,
+    private readonly wants: (source: LogSource) => boolean = () => true,
   ) {
     this.words = words.toLowerCase();
   }
@@ -139,7 +138,7 @@ export class LogSelection {
 
   private scan(index: number, found: number[]): void {
     const block = this.store.blocks[index];
-    if (!block || (block.isNote && this.words)) return;
+    if (!block || !this.wants(block.source) || (block.isNote && this.words)) return;
     const text = this.words && withoutAnsi(decoder.decode(block.text)).toLowerCase();
     if (!text.includes(this.words)) return;
     const texts = this.words ? text.split("\n") : null;

@@ -1,10 +1,10 @@
 // The merged logs of one or more pods, and the last lines on a pod's summary.
-import { useSignal } from "@preact/signals";
+import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useCallback, useEffect, useMemo } from "preact/hooks";
 import { parseAnsi } from "./ansi";
 import { request } from "./api";
-import { Empty, Page, Panel } from "./components";
+import { Empty, Page, Panel, Search } from "./components";
 import { type ContainerStatus, containerStatuses, hasLog } from "./container-status";
 import type { Doc } from "./live";
 import { START } from "./log-lines";
@@ -73,8 +73,27 @@ export function LastLogLines({ pod }: { pod: Doc }): JSX.Element | null {
   );
 }
 
+// The choices of SourceSelect that include a source.
+const choicesOf = (s: LogSource) => [`Container ${s.container}`, `Pod ${s.namespace}/${s.pod}`];
+
+function SourceSelect({ sources, chosen }: { sources: LogSource[]; chosen: Signal<string> }): JSX.Element | null {
+  const all = sources.map(choicesOf);
+  const narrowing = [...new Set(all.flat())].filter((choice) => !all.every((own) => own.includes(choice)));
+  const choices = [...new Set([...narrowing, chosen.value])].filter(Boolean).sort();
+  if (!choices.length) return null;
+  return (
+    <select aria-label="Source" value={chosen.value} onChange={(e) => (chosen.value = e.currentTarget.value)}>
+      <option value="">All containers</option>
+      {choices.map((choice) => (
+        <option key={choice}>{choice}</option>
+      ))}
+    </select>
+  );
+}
+
 export function Logs(choice: PodChoice): JSX.Element {
   const search = useSignal("");
+  const only = useSignal("");
   const times = useSignal(false);
   const previous = useSignal(false);
   const saving = useSignal(false);
@@ -83,16 +102,18 @@ export function Logs(choice: PodChoice): JSX.Element {
   useEffect(() => () => logs.stop(), [logs]);
   useEffect(() => void (search.value && logs.readAll()), [logs, search.value]);
 
-  const selection = useMemo(() => new LogSelection(logs.store, search.value), [logs, search.value]);
+  const wants = (source: LogSource) => !only.value || choicesOf(source).includes(only.value);
+  const selection = useMemo(() => new LogSelection(logs.store, search.value, wants), [logs, search.value, only.value]);
   const { ids, lines } = useMemo(() => selection.update(), [selection, logs.revision.value]);
   const status = logs.status.value;
   const isWhole = logs.isWhole.value;
   const isTail = logs.unreadBefore.value !== START && !logs.wantsAll.value;
-  const pods = new Set(logs.sources.value.map((s) => `${s.namespace}/${s.pod}`)).size;
+  const sources = logs.sources.value.filter(wants);
+  const pods = new Set(sources.map((s) => `${s.namespace}/${s.pod}`)).size;
   const download = async () => {
     saving.value = true;
     if (await logs.readAll()) {
-      save(logs.store.toFile(selection.update().ids), pods === 1 ? logs.sources.value[0]!.pod + ".log" : "pods.log");
+      save(logs.store.toFile(selection.update().ids), pods === 1 ? sources[0]!.pod + ".log" : "pods.log");
       if (logs.status.value.reason) notify(`The file may be incomplete: ${logs.status.value.reason}`, true);
     }
     saving.value = false;
@@ -100,7 +121,8 @@ export function Logs(choice: PodChoice): JSX.Element {
   return (
     <div class="logs" data-state={status.state} data-whole={isWhole}>
       <div class="bar">
-        <input class="search" type="search" placeholder="Search  /" aria-label="Search in the logs" value={search.value} onInput={(e) => (search.value = e.currentTarget.value)} />
+        <Search label="Search in the logs" value={search.value} set={(text) => (search.value = text)} />
+        <SourceSelect sources={logs.sources.value} chosen={only} />
         <label class="switch">
           <input type="checkbox" checked={times.value} onChange={() => (times.value = !times.value)} />
           Timestamps
@@ -125,7 +147,7 @@ export function Logs(choice: PodChoice): JSX.Element {
         </span>
       </div>
       <StatusLine status={status} />
-      <LogText key={key + search.value} logs={logs} ids={ids} times={times.value}>
+      <LogText key={key + search.value + only.value} logs={logs} ids={ids} times={times.value}>
         {!ids.length && isWhole && hasData(status) && <Empty>{search.value ? "No matches." : "No log output."}</Empty>}
       </LogText>
     </div>

@@ -47,7 +47,7 @@ const VIEWS: Record<string, ComponentType> = {
   new: New,
 };
 
-// "/" searches the current view, and Ctrl-K or Cmd-K opens the global search. The keys of a list work from anywhere.
+// "/" searches the current view, and Ctrl-K or Cmd-K opens the global search. The keys of a list or log work from anywhere.
 function onKey(e: KeyboardEvent): void {
   if (e.defaultPrevented) return;
   const target = e.target as HTMLElement;
@@ -59,8 +59,8 @@ function onKey(e: KeyboardEvent): void {
   if (modified || e.altKey || document.querySelector("dialog[open]")) return;
   const typing = target.closest("input:not([type=checkbox]), textarea, select, [contenteditable=true], .xterm");
   const search = document.querySelector<HTMLInputElement>("main .search");
-  const list = document.querySelector<HTMLElement>("main .rows");
-  const listKeys = target === search ? ["ArrowDown", "Enter"] : typing ? [] : target.matches("main") ? ["j", "k", "ArrowDown", "ArrowUp"] : ["j", "k"];
+  const list = document.querySelector<HTMLElement>(e.key === "Home" || e.key === "End" ? ".page > .rows, main [role=log]" : "main .rows");
+  const listKeys = target === search ? ["ArrowDown", "Enter"] : typing ? [] : ["j", "k", "Home", "End", ...(target.matches("main") ? ["ArrowDown", "ArrowUp"] : [])];
   if (search && e.key === "/" && !typing) {
     e.preventDefault();
     search.focus();

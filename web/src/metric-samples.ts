@@ -7,12 +7,12 @@ const BACKGROUND_INTERVAL_MS = 15_000;
 const MAX_SAMPLES = 1200;
 
 // The samples of one scrape: sums by name, and buckets of request durations.
-export interface Scrape {
+interface Scrape {
   sums: Map<string, number>;
   buckets: Map<number, number>; // upper bound in seconds to count, excluding watches
 }
 
-export function parseMetrics(text: string): Scrape {
+function parseMetrics(text: string): Scrape {
   const sums = new Map<string, number>();
   const buckets = new Map<number, number>();
   for (const line of text.split("\n")) {
@@ -29,7 +29,7 @@ export function parseMetrics(text: string): Scrape {
 }
 
 // The `part` quantile of request latency between two scrapes, in seconds.
-export function quantile(before: Scrape, after: Scrape, part: number): number | null {
+function quantile(before: Scrape, after: Scrape, part: number): number | null {
   const edges = [...after.buckets.keys()].sort((a, b) => a - b);
   const counts = edges.map((e) => after.buckets.get(e)! - (before.buckets.get(e) ?? 0));
   const all = counts.at(-1) ?? 0;

@@ -5,7 +5,7 @@ import { Code } from "./code";
 import { createAll, type Creation } from "./create";
 import { draftAt, setDraft, useDraft } from "./drafts";
 import { cluster, go, linkTo, namespace } from "./state";
-import { failureText } from "./writes";
+import { failureText, Warnings } from "./writes";
 import { duplicateFields, type Problem, problemsOf, problemText } from "./yaml-problems";
 
 const LINK = linkTo("new");
@@ -81,9 +81,12 @@ export default function NewObject(): JSX.Element {
           <p class="error-message">{problemText(problem)}</p>
         ))}
         {creations.map((c) => (
-          <p class={c.problems.length ? "error-message" : undefined}>
-            {c.subject}: {c.problems.map(problemText).join("\n") || (c.earlier ? "created earlier" : verb)}
-          </p>
+          <>
+            <p class={c.problems.length ? "error-message" : undefined}>
+              {c.subject}: {c.problems.map(problemText).join("\n") || (c.earlier ? "created earlier" : verb)}
+            </p>
+            <Warnings of={c.warnings} />
+          </>
         ))}
       </div>
       <Code text={text} readOnly={busy.value} problems={marked.value} onText={edit} />

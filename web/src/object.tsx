@@ -4,7 +4,7 @@ import { Actions } from "./actions";
 import { EventsOf } from "./events";
 import { ChangesOf } from "./changes";
 import { findKind, type Kind, pathOf } from "./kinds";
-import { type Doc, named, objects, useLive } from "./live";
+import { type Doc, documents, named, useLive } from "./live";
 import { Logs } from "./logs";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Empty, lazy, Page, State, UnknownKind } from "./components";
@@ -55,9 +55,8 @@ function useLastKnown<T>(value: T | undefined, key: string): T | undefined {
 function useObject(kind: Kind, namespace: string, name: string): { doc?: Doc; gone: boolean; status: Status } {
   const path = pathOf(kind, namespace);
   const apiVersion = kind.group ? `${kind.group}/${kind.version}` : kind.version;
-  const source = named(objects(path, (doc) => ({ uid: doc.metadata.uid, doc })), name);
-  const live = useLive(source, viewRevision.value, `${path}/${name}`);
-  const found = live.items.value[0]?.doc;
+  const live = useLive(named(documents(path), name), viewRevision.value, `${path}/${name}`);
+  const found = live.items.value[0];
   const typed = useMemo(() => found && { ...found, apiVersion, kind: kind.kind }, [found]);
   const doc = useLastKnown(typed, String(viewRevision.value));
   const gone = hasData(live.status.value) && !found;

@@ -5,13 +5,13 @@ import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { callDashboard, getJson } from "./api";
 import { type Node, nodesOf, nodeSource, type Pod, podSource, type Usage, usageOf } from "./cluster-model";
 import { Limited } from "./limited";
-import { type Live, useLive } from "./live";
+import { useLive } from "./live";
 import { currentUsage, usePoll } from "./poll";
 import { Empty, Page, Panel, State } from "./components";
 import { type Palette, ClusterMap } from "./cluster-map";
 import { type Change, changeLine, recent, recentStatus } from "./history";
 import { go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
-import { allOf, hasData, optional, partial } from "./status";
+import { allOf, hasData, optional, partial, type Status } from "./status";
 import { age, bytes, cores, countOf } from "./text";
 
 const PODS = { group: "", plural: "pods" };
@@ -214,23 +214,24 @@ function LastChanges(): JSX.Element {
   );
 }
 
-// Watches all pods, or only those of the selected namespace if that is refused.
-function usePods(): Live<Pod> {
-  const refused = useSignal(false);
-  const path = refused.value && namespace.value ? `/api/v1/namespaces/${encodeURIComponent(namespace.value)}/pods` : podSource.path;
-  const pods = useLive({ ...podSource, path }, viewRevision.value, path);
-  useLayoutEffect(() => void (refused.value ||= pods.status.value.state === "forbidden"), [pods.status.value]);
-  return pods;
+// Watches all pods, or only those of the selected namespace while that is refused.
+function usePods(): { pods: Pod[]; status: Status } {
+  const all = useLive(podSource, viewRevision.value, "all");
+  const confined = all.status.value.state === "forbidden" && namespace.value !== "";
+  const path = confined ? `/api/v1/namespaces/${encodeURIComponent(namespace.value)}/pods` : "";
+  const own = useLive(confined ? { ...podSource, path } : undefined, viewRevision.value, path);
+  if (!confined) return { pods: all.items.value, status: all.status.value };
+  return { pods: own.items.value, status: allOf(own.status.value, partial(`the map has only the pods in ${namespace.value}, because you may not list all pods`)) };
 }
 
 export function Overview(): JSX.Element {
-  const pods = usePods();
+  const { pods, status: podStatus } = usePods();
   const nodes = useLive(nodeSource, viewRevision.value, "nodes");
   const usage = useUsage();
-  const status = allOf(pods.status.value, optional("Nodes", nodes.status.value));
+  const status = allOf(optional("Nodes", nodes.status.value), podStatus);
   const hidden = !hasData(nodes.status.value); // the user may lack permission to list nodes
-  const known = useMemo(() => (hidden ? nodesOf(pods.items.value) : nodes.items.value), [hidden, pods.items.value, nodes.items.value]);
-  const all = { nodes: known, pods: pods.items.value, usage };
+  const known = useMemo(() => (hidden ? nodesOf(pods) : nodes.items.value), [hidden, pods, nodes.items.value]);
+  const all = { nodes: known, pods, usage };
   const scoped = useMemo(
     () => (namespace.value ? all.pods.filter((p) => p.namespace === namespace.value) : all.pods),
     [all.pods, namespace.value],

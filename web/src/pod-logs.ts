@@ -20,6 +20,7 @@ interface Pod {
   uid: string;
   name: string;
   containers: ContainerStatus[];
+  initCount: number; // the first of `containers`
 }
 
 interface PodWatch {
@@ -34,7 +35,7 @@ const BULK_REDRAW_DELAY = 500; // while earlier lines are being read
 const isCurrent = ({ state }: Status) => state === "live" || state === "partial";
 
 function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
-  const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, containers: containerStatuses(doc) });
+  const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, containers: containerStatuses(doc), initCount: doc.spec.initContainers?.length ?? 0 });
   const podsIn = (where: string, query = "") => objects(`/api/v1/namespaces/${where}/pods`, reduce, query);
   if (!names) return [{ namespace, live: follow(podsIn(namespace, "labelSelector=" + encodeURIComponent(selector)), 0) }];
   const qualified = names.map((name) => (name.includes("/") ? name.split("/") : [namespace, name]));
@@ -110,7 +111,7 @@ export class PodLogs {
     return effect(() => {
       if (!hasData(live.status.value)) return;
       const absent = new Set(this.logs.peek().filter((log) => log.options.source.namespace === namespace));
-      for (const { uid, name, containers } of live.items.value.filter((pod) => names?.has(pod.name) ?? true)) {
+      for (const { uid, name, containers, initCount } of live.items.value.filter((pod) => names?.has(pod.name) ?? true)) {
         for (const container of containers.filter((c) => this.run === "current" || c.lastState?.terminated)) {
           const known = this.byKey.get(`${uid}/${container.name}`);
           if (known) {
@@ -118,7 +119,8 @@ export class PodLogs {
             absent.delete(known);
           } else {
             const source = { namespace, pod: name, container: container.name };
-            const log = new ContainerLog({ source, uid, run: this.run, isNew, store: this.store, stopped: this.stopped.signal }, container);
+            const isInit = containers.indexOf(container) < initCount;
+            const log = new ContainerLog({ source, uid, run: this.run, isNew, isInit, store: this.store, stopped: this.stopped.signal }, container);
             this.byKey.set(`${uid}/${container.name}`, log);
             if (this.wantsAll.peek()) void log.readEarlier();
           }

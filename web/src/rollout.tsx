@@ -4,7 +4,7 @@ import { askToAct } from "./action-dialog";
 import { callDashboard } from "./api";
 import { type Field, Fields } from "./fields";
 import { findKind } from "./kinds";
-import { type Doc, objects, useLive } from "./live";
+import { type Doc, documents, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Empty, State } from "./components";
 import { useRead } from "./poll";
@@ -12,13 +12,7 @@ import { linkToObject, viewRevision, now } from "./state";
 import { allOf, hasData, optional } from "./status";
 import { StatusLine } from "./status-view";
 import { age } from "./text";
-import type { Pod } from "./cluster-model";
-import { podSource } from "./cluster-model";
-
-interface Version {
-  uid: string;
-  doc: Doc;
-}
+import { type Pod, podSource } from "./cluster-model";
 
 const REVISION = "deployment.kubernetes.io/revision";
 
@@ -69,21 +63,16 @@ export function Rollout(shown: ObjectProps): JSX.Element {
   const { namespace = "", uid } = shown.doc.metadata;
   const selector = "labelSelector=" + encodeURIComponent(podSelector(shown));
   const sets = `/apis/apps/v1/namespaces/${namespace}/replicasets`;
-  const versions = useLive(
-    objects(sets, (doc): Version => ({ uid: doc.metadata.uid, doc }), selector),
-    viewRevision.value,
-    sets + selector,
-  );
+  const versions = useLive(documents(sets, selector), viewRevision.value, sets + selector);
   const path = `/api/v1/namespaces/${namespace}/pods`;
   const pods = useLive({ ...podSource, path, query: selector }, viewRevision.value, path + selector);
   const all = versions.items.value
-    .map((v) => v.doc)
     .filter((doc) => doc.metadata.ownerReferences?.some((o) => o.uid === uid))
     .sort((a, b) => revisionOf(b) - revisionOf(a));
   const [fresh, old] = all;
   const status = allOf(versions.status.value, optional("Pods", pods.status.value));
   if (!fresh) return hasData(status) ? <Empty>No ReplicaSets yet.</Empty> : <StatusLine status={status} />;
-  const podsOf = (doc: Doc) => pods.items.value.filter((p) => p.name.startsWith(doc.metadata.name + "-"));
+  const podsOf = (doc: Doc) => pods.items.value.filter((p) => p.owner === doc.metadata.uid);
   return (
     <div class="scroll" tabIndex={0} data-state={status.state}>
       <StatusLine status={status} />

@@ -10,12 +10,14 @@ import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./rows";
 import { LastLogLines } from "./logs";
+import { sorted } from "./sorting";
 import { isHistorical, linkToObject, viewRevision, now } from "./state";
 import { hasData, type Status } from "./status";
 import { type Column, table, type Tone, toneOf } from "./table";
-import { age, countOf, fromBase64, short } from "./text";
+import { age, countOf, fromBase64 } from "./text";
 
 const REACHABLE = ["pods.", "services.", "ingresses.networking.k8s.io", "gateways.gateway.networking.k8s.io"];
+const BY_NAME = { column: -1, down: false };
 const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
 
 // Watches the object's Table row, including wide columns.
@@ -89,7 +91,7 @@ function Pods(shown: ObjectProps): JSX.Element | null {
   const pods = findKind("", "pods")!;
   const path = pathOf(pods, doc.metadata.namespace);
   const live = useLive(table(path, (c) => (columns.value = c), query), viewRevision.value, path + query);
-  const rows = live.items.value;
+  const rows = sorted(live.items.value, BY_NAME, []);
   return (
     <Panel title="Pods" side={hasData(live.status.value) && rows.length} status={live.status.value} class="pods">
       <div style={{ height: Math.min(rows.length, 12) * 31 + 34 + "px" }}>
@@ -97,7 +99,7 @@ function Pods(shown: ObjectProps): JSX.Element | null {
           columns={columns.value.slice(0, 7)}
           rows={rows}
           withNamespace={isNode}
-          order={{ column: -1, down: false }}
+          order={BY_NAME}
           open={(row) => linkToObject(pods, row.meta.namespace, row.meta.name)}
           empty=""
         />
@@ -142,9 +144,7 @@ function Annotations({ notes, secret }: { notes: [string, string][]; secret: boo
   return (
     <Fact name="Annotations">
       {notes.map(([key, value]) => (
-        <code key={key} title={hidden ? undefined : value}>
-          {hidden ? key : `${key}=${short(value, 60)}`}
-        </code>
+        <code key={key}>{hidden ? key : <LimitedText text={`${key}=${value}`} max={200} />}</code>
       ))}
       {hidden && <button onClick={() => (revealed.value = true)}>Reveal annotations</button>}
     </Fact>

@@ -13,7 +13,6 @@ export interface Row {
   uid: string;
   cells: (string | number | boolean | null)[];
   meta: Meta;
-  order: number; // arrival sequence number
 }
 
 export interface TablePage {
@@ -22,9 +21,7 @@ export interface TablePage {
   rows: { cells: Row["cells"]; object: { metadata: Meta } }[] | null;
 }
 
-export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
-
-let arrived = 0;
+const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 // `onColumns` receives the column definitions. Rows keep only the metadata that lists need.
 export function table(path: string, onColumns: (c: Column[]) => void, query = ""): Source<TablePage, Row> {
@@ -38,18 +35,19 @@ export function table(path: string, onColumns: (c: Column[]) => void, query = ""
       return (page.rows ?? []).map(({ cells, object }) => {
         const { name, namespace, uid, creationTimestamp, deletionTimestamp, labels, ownerReferences } = object.metadata;
         const meta = { name, namespace, uid, creationTimestamp, deletionTimestamp, labels, ownerReferences };
-        return { uid: uid ?? `${namespace}/${name}`, cells, meta, order: arrived++ };
+        return { uid: uid ?? `${namespace}/${name}`, cells, meta };
       });
     },
   };
 }
 
-// Every word must be somewhere in the row: its cells, namespace or labels ("app=web").
+// Every word must be somewhere in the row: its cells, namespace or labels ("app=web"). As in a label selector,
+// "app!=web" matches the rows without that label.
 export function matches(row: Row, words: string[]): boolean {
   if (!words.length) return true;
-  const labels = Object.entries(row.meta.labels ?? {}).map(([k, v]) => `${k}=${v}`);
+  const labels = Object.entries(row.meta.labels ?? {}).map(([k, v]) => `${k}=${v}`.toLowerCase());
   const text = [row.meta.namespace, ...row.cells, ...labels].join("\n").toLowerCase();
-  return words.every((word) => text.includes(word));
+  return words.every((word) => (word.includes("!=") ? !labels.includes(word.replace("!=", "=")) : text.includes(word)));
 }
 
 export type Tone = "good" | "wait" | "bad" | "idle" | "";
@@ -58,7 +56,7 @@ const TONES: [Tone, RegExp][] = [
   ["bad", /error|errimage|fail|backoff|crash|invalid|notready|unknown|evicted|oomkilled|lost|warning|unschedulable|schedulingdisabled/i],
   ["wait", /pending|creating|terminating|init:|waiting|progress|released|unavailable|uninstalling/i],
   ["idle", /complete|succeeded|suspended|superseded|uninstalled|available$/i],
-  ["good", /running|^ready|active|bound|approved|deployed|normal|^true$/i],
+  ["good", /^(running|ready|active|bound|approved|deployed|normal|true)\b/i],
 ];
 
 // Maps the value of a status column to a color.

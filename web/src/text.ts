@@ -68,17 +68,16 @@ export function clock(time: string | number): string {
   return new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 }
 
-export function short(value: unknown, max = 90): string {
-  if (value === undefined) return "";
-  const text = typeof value === "string" ? value : JSON.stringify(value);
+export function short(text: string, max: number): string {
   return text.length > max ? text.slice(0, max - 1) + "…" : text;
 }
 
-// Removes the dash-separated prefix that all names share.
+// Removes the dash-separated prefix that all names share. A number alone would not read as a name.
 export function tails(names: string[]): string[] {
   const words = names.map((name) => name.split("-"));
   let same = 0;
   while (names.length > 1 && words.every((w) => same < w.length - 1 && w[same] === words[0]![same])) same++;
+  if (same && words.some((w) => /^\d{1,4}$/.test(w.slice(same).join("-")))) same--;
   return words.map((w) => w.slice(same).join("-"));
 }
 

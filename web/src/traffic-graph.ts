@@ -52,16 +52,6 @@ interface Reference {
 
 export const GATEWAY_GROUP = "gateway.networking.k8s.io";
 
-function grouped<T>(all: T[], keyOf: (one: T) => string): Map<string, T[]> {
-  const groups = new Map<string, T[]>();
-  for (const one of all) {
-    const group = groups.get(keyOf(one)) ?? [];
-    group.push(one);
-    groups.set(keyOf(one), group);
-  }
-  return groups;
-}
-
 function boxOf(doc: Doc, group: string, plural: string, column: Box["column"], note: string): Box {
   const { name, namespace = "" } = doc.metadata;
   return { id: `${plural}/${namespace}/${name}`, column, title: name, namespace, note, object: { group, plural, name } };
@@ -103,11 +93,11 @@ export function graphOf({ pods, services, slices, ingresses, gateways, routes, l
   const link = (from: string, to: string, policy = false) => from !== to && edges.set(from + ">" + to, { from, to, policy });
 
   const active = pods.filter((pod) => pod.tone !== "idle");
-  for (const members of grouped(active, workloadId).values()) add(workloadBox(members));
+  for (const members of Map.groupBy(active, workloadId).values()) add(workloadBox(members));
   const workloadOf = new Map(active.map((pod) => [pod.uid, workloadId(pod)]));
   const workloadsOf = (uids: (string | undefined)[]) => new Set(uids.flatMap((uid) => workloadOf.get(uid ?? "") ?? []));
 
-  const slicesOf = grouped(slices ?? [], ({ metadata }) => `${metadata.namespace}/${metadata.labels?.["kubernetes.io/service-name"]}`);
+  const slicesOf = Map.groupBy(slices ?? [], ({ metadata }) => `${metadata.namespace}/${metadata.labels?.["kubernetes.io/service-name"]}`);
   for (const service of services) {
     const endpoints = endpointsOf(slicesOf.get(`${service.metadata.namespace}/${service.metadata.name}`) ?? []);
     const { id } = add(serviceBox(service, slices && endpoints));

@@ -6,10 +6,10 @@ import { callDashboard } from "./api";
 import { podSource } from "./cluster-model";
 import { Empty, Page } from "./components";
 import { findKind, pathOf } from "./kinds";
-import { type Doc, follow, objects, useLive } from "./live";
+import { type Doc, documents, useLive } from "./live";
 import { usePoll } from "./poll";
 import { linkToObject, namespace, viewRevision } from "./state";
-import { allOf, hasData, LIVE, optional, type Status } from "./status";
+import { allOf, hasData, optional, type Status } from "./status";
 import { pluralTitle } from "./text";
 import { type Box, COLUMNS, type Edge, GATEWAY_GROUP, graphOf, type PolicyLink } from "./traffic-graph";
 import "./traffic.css";
@@ -32,12 +32,10 @@ interface Watched {
 // A kind that the cluster does not serve has no objects.
 function useKind(group: string, plural: string): Watched {
   const kind = findKind(group, plural);
-  const path = kind && pathOf(kind, namespace.value);
-  const live = useMemo(() => (path ? follow(objects(path, (doc) => ({ uid: doc.metadata.uid, doc })), viewRevision.value) : undefined), [path, viewRevision.value]);
-  useEffect(() => live?.stop, [live]);
-  const items = live?.items.value;
-  const docs = useMemo(() => items?.map(({ doc }) => doc) ?? [], [items]);
-  const status = live?.status.value ?? LIVE;
+  const path = kind ? pathOf(kind, namespace.value) : "";
+  const live = useLive(kind && documents(path), viewRevision.value, path);
+  const docs = live.items.value;
+  const status = live.status.value;
   return { docs, known: hasData(status), status: kind ? optional(pluralTitle(kind), status) : status };
 }
 
@@ -129,11 +127,11 @@ export function Traffic(): JSX.Element {
   const gateways = useKind(GATEWAY_GROUP, "gateways");
   const routes = [useKind(GATEWAY_GROUP, "httproutes"), useKind(GATEWAY_GROUP, "grpcroutes"), useKind(GATEWAY_GROUP, "tlsroutes")];
   const watched = [services, slices, ingresses, policies, gateways, ...routes];
-  const documents = watched.map((w) => w.docs);
+  const contents = watched.map((w) => w.docs);
 
   const query = { namespace: namespace.value, revision: viewRevision.value };
   const checks = usePoll((abort) => callDashboard<Checks>("traffic", query, abort), CHECK_INTERVAL, JSON.stringify(query));
-  useEffect(checks.refresh, documents);
+  useEffect(checks.refresh, contents);
   const { problems, untested, links } = checks.value ?? NO_CHECKS;
   const status = allOf(pods.status.value, ...watched.map((w) => w.status), optional("Checks", checks.status));
 
@@ -148,7 +146,7 @@ export function Traffic(): JSX.Element {
         routes: routes.flatMap((r) => r.docs),
         links,
       }),
-    [pods.items.value, links, ...documents],
+    [pods.items.value, links, ...contents],
   );
   return (
     <Page title="Traffic" note="dashed: allowed by NetworkPolicy" status={status}>

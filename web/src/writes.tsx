@@ -27,6 +27,17 @@ export function failureText(error: unknown, dryRun: boolean): string {
   return cause + (dryRun ? " Nothing was changed." : " The change may have been made; see the History.");
 }
 
+// The API server's warnings about a write, which kubectl prints too.
+export function Warnings({ of = [] }: { of?: string[] }): JSX.Element {
+  return (
+    <>
+      {of.map((warning) => (
+        <p class="warning-message">Warning: {warning}</p>
+      ))}
+    </>
+  );
+}
+
 // Renders a dialog outside the views, so that it outlasts the row or the object that it is about.
 export function showDialog(dialog: (close: () => void) => JSX.Element): void {
   if (document.querySelector("dialog[open]")) return;

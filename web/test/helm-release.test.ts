@@ -17,7 +17,7 @@ test("a hostile release cannot freeze the page", async () => {
   assert.throws(() => objectsOf("a\n---\n".repeat(20_000)), /more than/);
   assert.throws(() => objectsOf("a: b\n".repeat(2e6)), /more than/);
   assert.equal(objectsOf(`data:\n${"  a: b\n".repeat(2e6)}kind: a\nmetadata: {name: c}\nspec:\n${"- b\n".repeat(2e6)}`).length, 1);
-  assert.equal((await decodeRelease(stored(JSON.stringify({ info: { description: "a".repeat(1e6) } })))).description.length, 1000);
+  assert.equal((await decodeRelease(stored(JSON.stringify({ info: { description: "a".repeat(1e6) } })))).description, "a".repeat(999) + "…");
 });
 
 test("neither an error nor a description quotes the values", async () => {

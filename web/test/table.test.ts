@@ -5,7 +5,7 @@ import { type Column, matches, type Row, toneOf } from "../src/table";
 
 function row(name: string, restarts: string, created = "2026-12-18T10:00:00Z"): Row {
   const meta = { name, namespace: "shop", uid: name, creationTimestamp: created, labels: { app: "web" } };
-  return { uid: name, cells: [name, restarts, ""], meta, order: 0 };
+  return { uid: name, cells: [name, restarts, ""], meta };
 }
 const column = (name: string): Column => ({ name, type: "string", format: "", description: "", priority: 0 });
 const columns = [column("Name"), column("Restarts"), column("Age")];
@@ -47,11 +47,13 @@ test("cells are ordered by value, and empty ones come last", () => {
 test("every word has to be somewhere", () => {
   assert.ok(matches(row("cart-1", "0"), ["shop", "app=web"]));
   assert.ok(!matches(row("cart-1", "0"), ["cart", "payments"]));
+  assert.deepEqual(["app!=web", "app!=we", "tier!=web"].map((word) => matches(row("cart-1", "0"), [word])), [false, true, true]);
 });
 
 test("what a status says", () => {
   const cases = [["Running", "good"], ["CrashLoopBackOff", "bad"], ["Completed", "idle"], ["Pending", "wait"], ["NotReady", "bad"]] as const;
   for (const [word, tone] of cases) assert.equal(toneOf("Status", word), tone);
+  for (const word of ["Inactive", "Unbound", "NotRunning", "Not running", "Abnormal", "Unapproved"]) assert.notEqual(toneOf("Status", word), "good", word);
   assert.equal(toneOf("Name", "Running"), "");
   assert.equal(toneOf("Type", "ClusterIP"), "");
 });

@@ -29,7 +29,7 @@ test("quantities", () => {
 test("names are told apart by their ends", () => {
   assert.deepEqual(tails(["web-7d4-abcde", "web-7d4-fghij"]), ["abcde", "fghij"]);
   assert.deepEqual(tails(["web-7d4-abcde", "web-9c1-fghij"]), ["7d4-abcde", "9c1-fghij"]);
-  assert.deepEqual(tails(["db-0", "db-1"]), ["0", "1"]);
+  assert.deepEqual(tails(["shop-db-0", "shop-db-1"]), ["db-0", "db-1"]);
   assert.deepEqual(tails(["web", "web-1"]), ["web", "web-1"]);
   assert.deepEqual(tails(["alone-1"]), ["alone-1"]);
 });

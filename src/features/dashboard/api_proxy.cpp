@@ -17,7 +17,7 @@ constexpr Duration kTimeout = 2min;  // for response headers
 void copy_headers(const http::Headers& from, http::Headers& to,
                   std::initializer_list<const char*> names) {
   for (const char* name : names) {
-    if (const std::string* value = from.find(name)) to.add(name, *value);
+    for (const std::string_view value : from.all(name)) to.add(name, std::string(value));
   }
 }
 

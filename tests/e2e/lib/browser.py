@@ -127,6 +127,7 @@ class FlowCluster:
         self.stop_open()
         (config,) = objects(self.server.kubeconfig)
         config["contexts"][0]["context"]["namespace"] = self.api.namespace
+        config["clusters"][0]["cluster"]["server"] = self.server.api.url
         if self.token:
             config["users"][0]["user"] = {"token": self.token}
         port = ["--port", str(self.page.port)] if self.page else []

@@ -69,7 +69,7 @@ export const flows = {
     await release(t, "long", "more");
     await t.see("100001 lines");
     assert.equal(await topLine(t), 100001 - tail);
-    await t.page.locator(".logs .text").press("Home");
+    await t.main.getByRole("link", { name: "Logs" }).press("Home");
     await t.eventually(async () => assert.equal(await topLine(t), 1));
     await t.page.keyboard.press("End");
     await line(t, "more").waitFor();
@@ -102,7 +102,7 @@ export const flows = {
     await t.open(`object/apps/deployments/${t.namespace}/web/logs`);
     await t.see("2 lines from 2 pods");
     await t.api.patch("deployment", "web", { spec: { template: { metadata: { labels: { round: "2" } } } } });
-    await t.eventually(async () => assert.equal(await t.page.getByText("because the pod was deleted").count(), 2));
+    await t.eventually(async () => assert.equal(await t.page.getByText("was deleted with its pod").count(), 2));
     await t.see("6 lines from 4 pods");
     const saved = await download(t);
     for (const name of old) assert.deepEqual(textsOf(saved, name), ["hello " + name, "bye " + name]);
@@ -139,6 +139,12 @@ export const flows = {
     await openPods(t, [...names, "absent"]);
     await t.see("42 lines from 3 pods");
     await t.see(`1 pod not found: ${t.namespace}/absent`);
+    await t.page.getByLabel("Source").selectOption("Container box1");
+    await t.see("3 lines from 3 pods");
+    await t.page.getByLabel("Source").selectOption(`Pod ${t.namespace}/pod2`);
+    await shows(t, ...Array(14).fill("pod2"));
+    assert.deepEqual(textsOf(await download(t)), Array(14).fill("pod2"));
+    await t.page.getByLabel("Source").selectOption("");
     await t.api.delete("pod", "pod1");
     await t.api.create(pod("pod1", "", { containers: [box("echo replaced; sleep 1000", "box1")] }));
     await t.see("Following 29 containers");
@@ -219,5 +225,18 @@ export const flows = {
     await t.api.create(pod("bare", "", { containers: [{ name: "box", image: "skiff/demo" }] }));
     await openPod(t, "bare", "terminal");
     await t.see("The image has no /bin/sh");
+  },
+
+  async "a deletion is noted at its time, and not for finished init containers"(t) {
+    await startPod(t, "quiet", "echo only; exec sleep 1000", { initContainers: [box("true", "setup")] });
+    await openPod(t, "quiet");
+    await t.page.getByLabel("Timestamps").check();
+    await t.see("Container setup exited with code 0.");
+    await line(t, "only").waitFor();
+    const timeOf = (row) => t.page.locator(".lines > div", { hasText: row }).locator("time").innerText();
+    await t.eventually(async () => assert.ok(Date.now() - Date.parse(/^\S+/.exec(await t.api.logs("quiet", { timestamps: true }))[0]) > 1000));
+    await t.api.delete("pod", "quiet");
+    assert.notEqual(await timeOf("Container box was deleted"), await timeOf("only"));
+    assert.equal(await t.page.getByText("was deleted with its pod").count(), 1);
   },
 };

@@ -311,4 +311,12 @@ export const flows = {
       assert.ok(above.y + above.height <= below.y, view);
     }
   },
+
+  async "Overview says when it has only the pods of one namespace"({ page, see, cluster, actAs, namespace }) {
+    await actAs(reading("pods"), reading("nodes", "namespaces"));
+    await selector(page).selectOption(namespace);
+    await see(`Incomplete: the map has only the pods in ${namespace}`);
+    await cluster.set_rights([], reading("nodes", "namespaces", "pods"));
+    await inState(page, "live");
+  },
 };

@@ -425,4 +425,20 @@ export const flows = {
     await button("Show").click();
     await t.see("c3dvcmRmaXNo");
   },
+
+  async "New object shows every warning of the server"(t) {
+    await select(t);
+    await t.api.patch("namespace", t.namespace, { metadata: { labels: { "pod-security.kubernetes.io/warn": "baseline" } } });
+    const app = { name: "app", image: "skiff/demo", env: [{ name: "TWICE" }, { name: "TWICE" }], securityContext: { privileged: true } };
+    await typeNewObject(t, JSON.stringify({ apiVersion: "v1", kind: "Pod", metadata: { name: "loud" }, spec: { containers: [app] } }));
+    await t.button("Dry run").click();
+    for (const text of ['would violate PodSecurity "baseline:latest"', 'previous definition of "TWICE"']) await t.page.locator(".warning-message", { hasText: text }).waitFor();
+  },
+
+  async "Rollout shows the pods of a Deployment with a long name"(t) {
+    const name = "long".repeat(14); // the names of its pods lack the end of their ReplicaSet's
+    await t.test.deploy(name, 2);
+    await t.open(`object/apps/deployments/${t.namespace}/${name}/rollout`);
+    await t.eventually(async () => assert.equal(await t.page.locator(".side.fresh .cell").count(), 2));
+  },
 };
