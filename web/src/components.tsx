@@ -122,8 +122,15 @@ export function Confirm(props: {
     }
     busy.value = false;
   };
+  const disabled = busy.value || props.disabled;
+  // A repeated key may be the one that opened the dialog.
+  const onKey = (e: KeyboardEvent) => {
+    if (e.key !== "Enter" || !(e.target instanceof HTMLInputElement)) return;
+    e.preventDefault();
+    if (!e.repeat && !disabled) void run();
+  };
   return (
-    <dialog ref={dialog} onClose={props.close} aria-label={props.title}>
+    <dialog ref={dialog} onClose={props.close} onKeyDown={onKey} aria-label={props.title}>
       <h2>{props.title}</h2>
       <div class="body">{props.children}</div>
       {error.value && (
@@ -133,7 +140,7 @@ export function Confirm(props: {
       )}
       <div class="buttons">
         <button onClick={props.close}>Cancel</button>
-        <button class={props.danger ? "danger" : "primary"} disabled={busy.value || props.disabled} onClick={run}>
+        <button class={props.danger ? "danger" : "primary"} disabled={disabled} onClick={run}>
           {props.action}
         </button>
       </div>

@@ -1,5 +1,5 @@
 // Creates the objects of a text with manifests. An object that exists is never changed.
-import { ApiError, callDashboard, request } from "./api";
+import { ApiError, callDashboard, hasStatus, request } from "./api";
 import { discoverKinds, kindOf, pathOf } from "./kinds";
 import { failureText } from "./writes";
 
@@ -16,7 +16,7 @@ export interface Creation {
   manifest: Manifest;
   error?: string;
   warnings?: string[];
-  earlier?: boolean; // an earlier attempt has created it
+  remark?: string; // replaces "created" or "would be created"
 }
 
 // Each header has the form: 299 - "TEXT".
@@ -25,23 +25,34 @@ function warningsOf({ headers }: Response): string[] {
   return [...new TextDecoder().decode(bytes).matchAll(/"((?:[^"\\]|\\.)*)"/g)].map(([, text]) => text!.replace(/\\(.)/g, "$1"));
 }
 
-async function create(manifest: Manifest, defaultNamespace: string, dryRun: boolean): Promise<Creation> {
+// Whether `earlier` is the namespace or the definition of `manifest`.
+function isNeededBy(earlier: Manifest, manifest: Manifest, namespace: string): boolean {
+  if (earlier.kind === "Namespace") return earlier.name === namespace;
+  return earlier.kind === "CustomResourceDefinition" && JSON.parse(earlier.json).spec.names.kind === manifest.kind;
+}
+
+// `before` has the results of the text's earlier documents.
+async function create(manifest: Manifest, defaultNamespace: string, dryRun: boolean, before: Creation[]): Promise<Creation> {
   const query = `fieldManager=skiff-page&fieldValidation=Strict${dryRun ? "&dryRun=All" : ""}`;
   const { apiVersion, name, json } = manifest;
+  const namespace = manifest.namespace || defaultNamespace;
+  const unknownKind = `Unknown kind "${manifest.kind}" in apiVersion "${apiVersion}".`;
   let place = "";
   try {
     // An earlier document may have defined the kind.
     if (!kindOf(apiVersion, manifest.kind)) await discoverKinds();
     const kind = kindOf(apiVersion, manifest.kind);
-    if (!kind) throw new ApiError(404, `Unknown kind "${manifest.kind}" in apiVersion "${apiVersion}".`);
-    const namespace = manifest.namespace || defaultNamespace;
+    if (!kind) throw new ApiError(404, unknownKind);
     if (kind.namespaced) place = " in " + namespace;
     const version = encodeURIComponent(apiVersion.slice(apiVersion.indexOf("/") + 1));
     const response = await request(`${pathOf({ ...kind, version }, namespace)}?${query}`, { method: "POST", body: json });
     const created = (await response.json()) as { metadata: { name: string } };
     return { subject: `${manifest.kind} ${created.metadata.name}${place}`, manifest, warnings: warningsOf(response) };
   } catch (e) {
-    return { subject: `${manifest.kind} ${name}${place}`, manifest, error: failureText(e, dryRun) };
+    const subject = `${manifest.kind} ${name}${place}`;
+    const needed = dryRun && hasStatus(e, 404) && before.find((c) => c.error === undefined && !c.remark && isNeededBy(c.manifest, manifest, namespace));
+    if (needed) return { subject, manifest, remark: `cannot be checked until ${needed.subject} exists` };
+    return { subject, manifest, error: failureText(e, dryRun).replace("the server could not find the requested resource", () => unknownKind) };
   }
 }
 
@@ -54,8 +65,8 @@ export async function createAll(text: string, defaultNamespace: string, dryRun: 
   const results: Creation[] = [];
   for (const manifest of manifests) {
     const key = (manifest.namespace || defaultNamespace) + manifest.json;
-    const result = earlier.get(key) ?? (await create(manifest, defaultNamespace, dryRun));
-    if (!dryRun && result.error === undefined) created.set(key, { ...result, earlier: true });
+    const result = earlier.get(key) ?? (await create(manifest, defaultNamespace, dryRun, results));
+    if (!dryRun && result.error === undefined) created.set(key, { ...result, remark: "created earlier" });
     results.push(result);
   }
   return results;

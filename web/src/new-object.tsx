@@ -83,7 +83,7 @@ export default function NewObject(): JSX.Element {
         {creations.map((c) => (
           <>
             <p class={c.problems.length ? "error-message" : undefined}>
-              {c.subject}: {c.problems.map(problemText).join("\n") || (c.earlier ? "created earlier" : verb)}
+              {c.subject}: {c.problems.map(problemText).join("\n") || (c.remark ?? verb)}
             </p>
             <Warnings of={c.warnings} />
           </>

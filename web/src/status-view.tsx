@@ -13,11 +13,12 @@ const TITLES: Record<DataState, string> = {
 };
 
 // One line with the state and its reason, or nothing while the data is live. Page and Panel include it.
-export function StatusLine({ status }: { status?: Status }): JSX.Element | null {
+// `failure` replaces "Failed to load".
+export function StatusLine({ status, failure }: { status?: Status; failure?: string }): JSX.Element | null {
   if (!status || status.state === "live") return null;
   return (
     <p class={"status-line " + status.state} role="status">
-      <b>{TITLES[status.state]}</b>
+      <b>{(status.state === "failed" && failure) || TITLES[status.state]}</b>
       {status.reason && ": " + status.reason}
     </p>
   );

@@ -41,7 +41,7 @@ function Undo({ title, request, close }: { title: string; request: UndoRequest; 
   };
   return (
     <Confirm title={title} action="Undo" disabled={status.state !== "live" || !preview?.plan} close={close} run={run}>
-      <StatusLine status={status} />
+      <StatusLine status={status} failure="Cannot undo" />
       {preview && (
         <>
           <p>{introOf(preview)}</p>

@@ -116,21 +116,35 @@ Error replaced_error() {
   return {Code::conflict, "it was deleted, and another object has taken its name"};
 }
 
-// As with kubectl, this needs no permission to read the object.
+Error changed_error() {
+  return {Code::conflict, "it has changed since the preview, and was left as it is"};
+}
+
+// As with kubectl, this needs no permission to read the object. The plan is then only its UID.
 Task<Result<Value>> delete_target(client::HttpClient* client, WriteTarget target) {
-  const WriteRequest write{
-      .type = WriteRequest::Type::remove,
-      .delete_options = {.propagation_policy = "Background", .uid = target.uid}};
-  Result<Written> written = co_await send_to_target(client, target, write);
-  if (!written) {
-    const Result<Value> now = co_await read_target(client, target.ref);
-    if (now && api::ObjectView(*now).uid() != target.uid) co_return replaced_error();
-    co_return written.error();
+  for (int attempt = 1;; ++attempt) {
+    const Result<Value> stored = co_await read_target(client, target.ref);
+    if (!stored && stored.error().code != Code::forbidden) co_return stored.error();
+    WriteRequest write{.type = WriteRequest::Type::remove,
+                       .delete_options = {.propagation_policy = "Background", .uid = target.uid}};
+    std::string plan = target.uid;
+    if (stored) {
+      const api::ObjectPtr object = api::Object::make(*stored);
+      if (object->uid() != target.uid) co_return replaced_error();
+      write.delete_options.resource_version = object->resource_version();
+      plan = plan_of(history::without_status_and_versions(*stored));
+    }
+    if (!target.is_dry_run() && target.plan != plan) co_return changed_error();
+    Result<Written> written = co_await send_to_target(client, target, std::move(write));
+    if (written) {
+      ActionReport report;
+      if (api::ObjectView(written->object).deleting())
+        report.note = "it remains until it has terminated";
+      co_return action_result(std::move(report), plan, std::move(written->warnings));
+    }
+    if (written.error().code != Code::conflict || !stored || attempt == kMaxWriteAttempts)
+      co_return written.error();
   }
-  const api::ObjectView remaining(written->object);
-  ActionReport report;
-  if (remaining.deleting()) report.note = "it remains until it has terminated";
-  co_return action_result(std::move(report), target.uid, std::move(written->warnings));
 }
 
 Task<Result<Value>> patch_target(Env env, client::HttpClient* client, ActionArguments a) {
@@ -142,8 +156,7 @@ Task<Result<Value>> patch_target(Env env, client::HttpClient* client, ActionArgu
     if (object->uid() != target.uid) co_return replaced_error();
     SKIFF_CO_TRY(PlannedAction planned, co_await plan_action(env, client, a, object));
     const std::string plan = plan_of(api::encode_record(planned.report));
-    if (!target.is_dry_run() && target.plan != plan)
-      co_return Error{Code::conflict, "it has changed since the preview, and was left as it is"};
+    if (!target.is_dry_run() && target.plan != plan) co_return changed_error();
     if (!planned.patch) co_return action_result(std::move(planned.report), plan, {});
     Result<Written> written =
         co_await send_to_target(client, target, only_for_version(*object, *planned.patch));

@@ -42,7 +42,7 @@ Task<Result<Written>> send_to_target(client::HttpClient* client, WriteTarget tar
 // Identifies what a preview has shown.
 std::string plan_of(const api::Value& shown);
 
-// The calls "edit" and "act". See web/src/edit.ts and web/src/actions.tsx for their results.
+// The calls "edit" and "act". See editor.tsx and action-dialog.tsx in web/src for their results.
 Task<Result<api::Value>> edit_object(client::HttpClient* client, api::Value arguments);
 Task<Result<api::Value>> act_on_object(Env env, client::HttpClient* client, api::Value arguments);
 

@@ -234,7 +234,9 @@ export const flows = {
     await inDialog(t, /first: scaled.*second: it has changed since the preview.*4 → 1.*1 of 2 failed/s);
     await t.audit("partial failure");
     assert.deepEqual([await replicasOf(t, "first"), await replicasOf(t, "second")], [1, 4]);
-    await t.confirm("Scale");
+    await dialogButton(t, "Scale").click({ trial: true });
+    await page.getByLabel("Replicas").press("Enter");
+    await t.see("were scaled.");
     assert.equal(await replicasOf(t, "second"), 1);
   },
 
@@ -343,7 +345,7 @@ export const flows = {
     await t.open(`object/core/configmaps/${t.namespace}/app/history`);
     const undo = (value) => page.locator("article", { has: page.locator("ins").getByText(value, { exact: true }) }).getByRole("button", { name: "Undo this" }).click();
     await undo("b2");
-    await inDialog(t, "a later change to configmap/app has also changed data.b");
+    await inDialog(t, "Cannot undo: a later change to configmap/app has also changed data.b");
     assert.ok(await dialogButton(t, "Undo").isDisabled());
     await t.button("Cancel").click();
     await undo("a2");
@@ -440,5 +442,50 @@ export const flows = {
     await t.test.deploy(name, 2);
     await t.open(`object/apps/deployments/${t.namespace}/${name}/rollout`);
     await t.eventually(async () => assert.equal(await t.page.locator(".side.fresh .cell").count(), 2));
+  },
+
+  async "Delete spares an object that has changed, except in its status"(t) {
+    await t.test.deploy("web", 0);
+    await t.api.wait_rollout("deployment", "web");
+    await t.open(`object/apps/deployments/${t.namespace}/web`);
+    await t.button("Delete").click();
+    await dialogButton(t, "Delete").click({ trial: true });
+    await t.api.patch("deployment", "web", { metadata: { labels: { precious: "yes" } } });
+    await dialogButton(t, "Delete").click();
+    await inDialog(t, "it has changed since the preview");
+    await dialogButton(t, "Delete").click({ trial: true });
+    await t.api.patch("deployment", "web", { status: { collisionCount: 1 } }, { subresource: "status" });
+    await t.confirm("Delete");
+    assert.equal(await t.api.find("deployment", "web"), null);
+  },
+
+  async "Delete needs no permission to get the object"(t) {
+    await t.api.create(configMap("app"));
+    await t.actAs([{ apiGroups: [""], resources: ["configmaps"], verbs: ["list", "watch", "delete"] }]);
+    await t.open(`object/core/configmaps/${t.namespace}/app`);
+    await t.button("Delete").click();
+    await t.confirm("Delete");
+    assert.equal(await t.api.find("configmap", "app"), null);
+  },
+
+  async "a dry run of new objects says what it cannot check"(t) {
+    const versions = [{ name: "v1", served: true, storage: true, schema: { openAPIV3Schema: { type: "object" } } }];
+    const spec = { group: "dry.example", scope: "Cluster", names: { plural: "docks", kind: "Dock" }, versions };
+    const documents = [
+      { apiVersion: "v1", kind: "Namespace", metadata: { name: "fresh" } },
+      { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "inside", namespace: "fresh" } },
+      { apiVersion: "apiextensions.k8s.io/v1", kind: "CustomResourceDefinition", metadata: { name: "docks.dry.example" }, spec },
+      { apiVersion: "dry.example/v1", kind: "Dock", metadata: { name: "north" } },
+      { apiVersion: "apps/v1beta1", kind: "Deployment", metadata: { name: "old" } },
+    ];
+    await typeNewObject(t, documents.map((document) => JSON.stringify(document)).join("\n---\n"));
+    await t.button("Dry run").click();
+    await t.see("ConfigMap inside in fresh: cannot be checked until Namespace fresh exists");
+    await t.see("Dock north: cannot be checked until CustomResourceDefinition docks.dry.example exists");
+    await t.see('Unknown kind "Deployment" in apiVersion "apps/v1beta1".');
+    await t.button("Create").click();
+    await t.see("ConfigMap inside in fresh: created");
+    await t.see("Dock north: created");
+    await t.api.delete("crd", "docks.dry.example");
   },
 };
