@@ -86,7 +86,7 @@ export function Timeline(): JSX.Element | null {
   const chosen = stops[current];
   const moment = chosen?.revision === viewRevision.value ? `after ${titleOf(chosen.kind, chosen)} was ${chosen.verb}` : `revision ${viewRevision.value}`;
   const label = isHistorical.value ? [viewTime.value && clock(viewTime.value), moment].filter(Boolean).join(", ") : "Now";
-  const undo = () => askToUndo(`Undo everything in ${namespace.value} after revision ${viewRevision.value}?`, { namespace: namespace.value, revision: viewRevision.value });
+  const undo = () => askToUndo(`Undo ${namespace.value} to ${label}?`, { namespace: namespace.value, revision: viewRevision.value });
   return (
     <footer class="timeline" data-state={recentStatus.value.state}>
       {isHistorical.value ? (

@@ -6,6 +6,7 @@ import { Confirm } from "./components";
 import { useRead } from "./poll";
 import { notify, viewRevision } from "./state";
 import { StatusLine } from "./status-view";
+import { countOf } from "./text";
 import { failureText, showDialog } from "./writes";
 
 interface UndoRequest {
@@ -19,13 +20,14 @@ interface UndoRequest {
 interface Preview {
   text: string;
   changes: number;
+  deletions: string[];
   refusals: string[];
   plan: string; // identifies the changes; "" if they cannot all be made
 }
 
 function introOf({ plan, changes }: Preview): string {
   if (!plan) return "Not everything can be restored. The command skiff undo can restore the rest.";
-  return changes ? "These changes will be applied:" : "There is nothing to undo.";
+  return changes ? `${countOf(changes, "object")} will be changed:` : "There is nothing to undo.";
 }
 
 function Undo({ title, request, close }: { title: string; request: UndoRequest; close: () => void }): JSX.Element {
@@ -40,10 +42,15 @@ function Undo({ title, request, close }: { title: string; request: UndoRequest; 
     notify(done.changes ? "Undone. You can revert this from the history." : "No changes were needed.");
   };
   return (
-    <Confirm title={title} action="Undo" disabled={status.state !== "live" || !preview?.plan} close={close} run={run}>
+    <Confirm title={title} action="Undo" danger={!!preview?.deletions.length} disabled={status.state !== "live" || !preview?.plan} close={close} run={run}>
       <StatusLine status={status} failure="Cannot undo" />
       {preview && (
         <>
+          {preview.deletions.length > 0 && (
+            <p class="warning-message deletions" tabIndex={0}>
+              <b>This deletes {countOf(preview.deletions.length, "object")}:</b> {preview.deletions.join(", ")}
+            </p>
+          )}
           <p>{introOf(preview)}</p>
           <pre class="plan" tabIndex={0}>
             {preview.text.replaceAll(" (dry run)", "")}

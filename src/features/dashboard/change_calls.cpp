@@ -54,6 +54,7 @@ Task<Result<Value>> undo_changes(Env env, client::HttpClient* client, Value argu
                co_await history::undo(env, client->access(), *request));
   co_return Value::object({{"text", report.text},
                            {"changes", report.changes},
+                           {"deletions", api::encode_record(report.deletions)},
                            {"plan", report.plan},
                            {"refusals", api::encode_record(report.rejections)}});
 }

@@ -77,6 +77,8 @@ UndoReport preview(const UndoPlan& plan, const UndoOptions& options) {
     } else {
       report.text += describe_step(step, " (dry run)");
       ++report.changes;
+      if (step.type == RestoreStep::Type::remove)
+        report.deletions.push_back(shown_name(*step.resource, step.name));
     }
   }
   report.text += plan.owners;

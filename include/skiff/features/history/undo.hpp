@@ -20,6 +20,7 @@ struct UndoRequest {
 struct UndoReport {
   std::string text;  // human-readable summary of the changes
   std::int64_t changes = 0;
+  std::vector<std::string> deletions;   // of a dry run: the objects that it would delete
   std::vector<std::string> rejections;  // per-object errors when undoing a namespace
   std::string plan;  // of a dry run: identifies its changes; "" if they cannot all be made
 };

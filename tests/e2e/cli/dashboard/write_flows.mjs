@@ -331,7 +331,7 @@ export const flows = {
     await inDialog(t, "configmap/shown deleted");
     await api.create(configMap("late"));
     await dialogButton(t, "Undo").click();
-    await inDialog(t, "configmap/late deleted");
+    await inDialog(t, /after ConfigMap kept .* was created\?This deletes 2 objects: configmap\/\w+, configmap\/\w+.*configmap\/late deleted/s);
     assert.deepEqual(await api.names("configmap"), ["kept", "kube-root-ca.crt", "late", "shown"]);
     await t.confirm("Undo");
     assert.deepEqual(await api.names("configmap"), ["kept", "kube-root-ca.crt"]);
