@@ -18,7 +18,7 @@ import { lazy, Page } from "./components";
 import { pollHistory, Timeline } from "./history";
 import { monitorConnection } from "./connection";
 import { entered, keepLoggedIn } from "./session";
-import { cluster, notice, route } from "./state";
+import { cluster, isHistorical, isNamespaceMissing, namespace, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
 
@@ -88,6 +88,11 @@ function Frame(): JSX.Element {
       <Nav />
       <main ref={content} tabIndex={-1}>
         <ConnectionBanner />
+        {isNamespaceMissing.value && (
+          <p class="warning-message banner" role="status">
+            The selected namespace, {namespace.value}, does not exist{isHistorical.value && " at this revision"}.
+          </p>
+        )}
         <Drafts />
         {View === Overview || kinds.value.length ? <View key={view} /> : <Page title="skiff" status={discoveryStatus.value} children={null} />}
       </main>

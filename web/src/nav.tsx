@@ -8,7 +8,7 @@ import { objects, useLive } from "./live";
 import { paletteOpen } from "./palette";
 import { usePoll } from "./poll";
 import { hasHistory } from "./history";
-import { cluster, hasChosenNamespace, linkTo, linkToList, namespace, notify, route, theme, viewRevision } from "./state";
+import { cluster, hasChosenNamespace, isNamespaceMissing, linkTo, linkToList, namespace, notify, route, theme, viewRevision } from "./state";
 import { hasData } from "./status";
 import { pluralTitle } from "./text";
 
@@ -46,6 +46,8 @@ function Namespaces(): JSX.Element {
   useEffect(() => {
     if (refused && !listed.current && !hasChosenNamespace()) namespace.value = cluster.value.namespace || "default";
   }, [refused]);
+  const missing = hasData(status) && namespace.value !== "" && !names.includes(namespace.value);
+  useEffect(() => void (isNamespaceMissing.value = missing), [missing]);
   // Users who cannot list namespaces enter the name instead.
   if (refused) {
     return (
@@ -55,7 +57,7 @@ function Namespaces(): JSX.Element {
   return (
     <select class="namespace" aria-label="Namespace" value={namespace.value} onChange={(e) => (namespace.value = e.currentTarget.value)}>
       <option value="">All namespaces</option>
-      {namespace.value && !names.includes(namespace.value) && <option value={namespace.value}>{namespace.value + (hasData(status) ? " (not found)" : "")}</option>}
+      {namespace.value && !names.includes(namespace.value) && <option value={namespace.value}>{namespace.value + (missing ? " (not found)" : "")}</option>}
       {names.map((name) => (
         <option key={name} value={name}>
           {name}

@@ -74,6 +74,7 @@ export function ObjectView(): JSX.Element {
 function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string; name: string }): JSX.Element {
   const { doc, gone, status } = useObject(kind, namespace, name);
   const tab = route.value.parts[5] ?? "";
+  const hasTerminal = useRef(false); // its session outlasts a visit to another tab
   const title = (
     <>
       <a class="up" href={linkToList(kind)}>
@@ -83,6 +84,7 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
     </>
   );
   if (!doc) {
+    hasTerminal.current = false;
     // Show the history of a deleted object so that it can be restored.
     return (
       <Page title={title} note={namespace} status={status}>
@@ -94,6 +96,7 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
   const tabs = TABS.filter((t) => t.for(shown));
   const current = tabs.find((t) => t.name === tab) ?? tabs[0]!;
   const View = current.view;
+  hasTerminal.current = tabs.some((t) => t.view === Terminal) && (hasTerminal.current || View === Terminal);
   return (
     <Page
       title={title}
@@ -113,7 +116,8 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
           </a>
         ))}
       </nav>
-      <View {...shown} />
+      {View !== Terminal && <View {...shown} />}
+      <div style={{ display: View === Terminal ? "contents" : "none" }}>{hasTerminal.current && <Terminal {...shown} />}</div>
     </Page>
   );
 }

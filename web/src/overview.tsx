@@ -10,7 +10,7 @@ import { currentUsage, usePoll } from "./poll";
 import { Empty, Page, Panel, State } from "./components";
 import { type Palette, ClusterMap } from "./cluster-map";
 import { type Change, changeLine, recent, recentStatus } from "./history";
-import { go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
+import { go, isDark, isHistorical, isNamespaceMissing, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
 import { allOf, hasData, optional, partial, type Status } from "./status";
 import { age, bytes, cores, countOf } from "./text";
 
@@ -192,7 +192,7 @@ function Warnings({ symptoms }: { symptoms: string }): JSX.Element {
         </details>
       )}
       {status.state === "stale" && <Empty>Unknown: {status.reason}.</Empty>}
-      {status.state === "live" && !problems.length && <Empty>No problems detected{query.namespace && " in " + query.namespace}.</Empty>}
+      {status.state === "live" && !problems.length && !isNamespaceMissing.value && <Empty>No problems detected{query.namespace && " in " + query.namespace}.</Empty>}
     </Panel>
   );
 }

@@ -113,7 +113,9 @@ export function useSearchIndex(): { listings: Listing[]; status: Status } {
     const work = async () => {
       for (let kind = queue.shift(); kind; kind = queue.shift()) {
         const earlier = known.peek().get(kind);
-        const listing = await scan.list(kind).catch((e: Error) => ({ kind, objects: (isOutage(e) && earlier?.objects) || [], gap: `Failed to list (${e.message})` }));
+        const listing = await scan.list(kind).catch((e: Error) =>
+          isOutage(e) ? { kind, objects: earlier?.objects ?? [], gap: "The server did not answer" } : { kind, objects: [], gap: `Failed to list (${e.message})` },
+        );
         abort.throwIfAborted();
         if (!earlier || !isSame(earlier, listing)) known.value = new Map(known.peek()).set(kind, listing);
       }

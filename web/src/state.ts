@@ -45,6 +45,9 @@ effect(() => {
   if (namespace.value || hasChosenNamespace()) sessionStorage.setItem("skiff.namespace", namespace.value);
 });
 
+// True if the selected namespace is known not to exist.
+export const isNamespaceMissing = signal(false);
+
 // False while "All namespaces" is only the default of a new tab.
 export function hasChosenNamespace(): boolean {
   return sessionStorage.getItem("skiff.namespace") !== null;

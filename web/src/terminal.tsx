@@ -52,23 +52,25 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
   const main = statuses.find((s) => s.name === doc.spec.containers[0].name)!;
   const container = useSignal((main.state?.running ? main : (statuses.find((s) => s.state?.running) ?? main)).name);
   const command = useSignal("");
-  const session = useSignal({ words: SHELL, round: 0 });
+  const session = useSignal<{ words: string[]; round: number; uid?: string }>({ words: SHELL, round: 0 }); // a command is only for the pod of `uid`
   const ended = useSignal("");
   const mistake = useSignal("");
   const chosen = statuses.find((s) => s.name === container.value) ?? main;
   const notRunning = whyNotRunning(chosen);
 
-  // A session waits for its container to run. Its output stays when the container exits, and only Run starts another.
-  const key = `${doc.metadata.uid}/${chosen.name}/${session.value.round}`;
-  const started = useRef("");
-  if (!notRunning) started.current = key;
-  const canStart = started.current === key;
+  // A session waits for its container to run. Its output stays when the container exits or the pod is replaced, and only
+  // the user starts another.
+  const started = useRef<{ round: number; uid: string }>(undefined);
+  const { round } = session.value;
+  const isReplaced = ((started.current?.round === round ? started.current : session.value).uid ?? doc.metadata.uid) !== doc.metadata.uid;
+  if (!notRunning && !isReplaced) started.current = { round, uid: doc.metadata.uid };
+  const canStart = started.current?.round === round;
 
   useEffect(() => {
     ended.value = "";
     if (!canStart) return;
     const { name, namespace } = doc.metadata;
-    const { words, round } = session.value;
+    const { words } = session.value;
     const query = new URLSearchParams({ container: chosen.name, stdin: "true", stdout: "true", tty: "true" });
     for (const word of words) query.append("command", word);
     const path = `/api/v1/namespaces/${namespace}/pods/${name}/exec?${query}`;
@@ -112,6 +114,7 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
     };
     term.onData((text) => send(Channel.stdin, text));
     const observer = new ResizeObserver(() => {
+      if (!place.current?.clientWidth) return; // another tab is shown
       fit.fit();
       size();
     });
@@ -123,7 +126,7 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
       current.current = null;
       term.dispose();
     };
-  }, [key, canStart]);
+  }, [round, canStart]);
 
   useEffect(() => {
     if (current.current) current.current.options.theme = themeNow();
@@ -133,18 +136,23 @@ export default function Terminal({ doc }: ObjectProps): JSX.Element {
     e.preventDefault();
     try {
       const words = split(command.value);
-      session.value = { words: words.length ? words : SHELL, round: session.value.round + 1 };
+      session.value = words.length ? { words, round: round + 1, uid: doc.metadata.uid } : { words: SHELL, round: round + 1 };
       mistake.value = "";
     } catch {
       mistake.value = "The command has an unclosed quote, or ends with a backslash.";
     }
   };
-  const message = [ended.value, notRunning && `Container ${chosen.name} ${notRunning}.`].filter(Boolean).join(" ");
+  const choose = (name: string) => {
+    container.value = name;
+    session.value = { words: SHELL, round: round + 1 };
+  };
+  const state = isReplaced ? "The pod was replaced. Run starts a session in the new one." : notRunning && `Container ${chosen.name} ${notRunning}.`;
+  const message = [ended.value, state].filter(Boolean).join(" ");
   return (
     <div class="terminal">
       <div class="bar">
         {statuses.length > 1 && (
-          <select aria-label="Container" value={chosen.name} onChange={(e) => (container.value = e.currentTarget.value)}>
+          <select aria-label="Container" value={chosen.name} onChange={(e) => choose(e.currentTarget.value)}>
             {statuses.map(({ name }) => (
               <option key={name}>{name}</option>
             ))}

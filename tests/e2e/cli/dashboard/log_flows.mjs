@@ -239,4 +239,27 @@ export const flows = {
     assert.notEqual(await timeOf("Container box was deleted"), await timeOf("only"));
     assert.equal(await t.page.getByText("was deleted with its pod").count(), 1);
   },
+
+  async "a command runs only where it was entered, and a session outlasts other tabs"(t) {
+    const screen = (text) => t.page.locator(".xterm-rows", { hasText: text }).waitFor();
+    const spec = { containers: [box("exec sleep 1000"), box("exec sleep 1000", "side")] };
+    const sessions = [];
+    t.page.on("websocket", (socket) => socket.url().includes("/exec?") && sessions.push(new URL(socket.url()).searchParams.get("command")));
+    await startPod(t, "db", "", spec);
+    await openPod(t, "db", "terminal");
+    await screen("#");
+    await t.page.getByLabel("Command").fill("echo migrated");
+    await t.page.keyboard.press("Enter");
+    await screen("migrated");
+    await t.api.delete("pod", "db");
+    await startPod(t, "db", "", spec);
+    await t.see("The pod was replaced.");
+    await t.main.getByRole("link", { name: "Summary" }).click();
+    await t.page.locator(".container .state.good").nth(1).waitFor();
+    await t.main.getByRole("link", { name: "Terminal" }).click();
+    await screen("migrated");
+    await t.page.getByLabel("Container").selectOption("side");
+    await screen("#");
+    assert.deepEqual(sessions, ["/bin/sh", "echo", "/bin/sh"]);
+  },
 };

@@ -158,6 +158,9 @@ export const flows = {
     await selector(page).selectOption("passing");
     await api.delete("namespace", "passing");
     await eventually(async () => assert.equal(await chosen(), "passing (not found)"));
+    await page.locator(".banner", { hasText: "The selected namespace, passing, does not exist." }).waitFor();
+    await panel(page, "Needs attention", "live").waitFor();
+    assert.equal(await page.getByText("No problems").count(), 0);
     await api.create_namespace("passing");
     await eventually(async () => assert.equal(await chosen(), "passing"));
     await api.delete("namespace", "passing", { wait: false });
