@@ -109,6 +109,7 @@ export function Nav(): JSX.Element {
         <a href="#/overview" title={cluster.value.server}>
           {cluster.value.context || "cluster"}
         </a>
+        <span class="scope dim">{namespace.value || "All namespaces"}</span>
         <button class="menu" aria-label="Menu" aria-expanded={open.value} onClick={() => (open.value = !open.value)}>
           ☰
         </button>

@@ -488,4 +488,21 @@ export const flows = {
     await t.see("Dock north: created");
     await t.api.delete("crd", "docks.dry.example");
   },
+
+  async "a narrow screen has room for every sentence"(t) {
+    const isWide = async (text) => assert.ok((await t.page.getByText(text).first().boundingBox()).width > 200, String(text));
+    await t.api.create(configMap("app", { colour: "red" }));
+    await select(t);
+    await t.page.setViewportSize({ width: 390, height: 800 });
+    await edit(t, "core/configmaps", "app", "colour: red", "colour: blue");
+    await t.api.patch("configmap", "app", { data: { colour: "green" } });
+    await t.button("Review").click();
+    await isWide("Someone else has also changed");
+    await t.open("history");
+    await isWide(/^by admin/);
+    await t.button("View").first().click();
+    await isWide("after ConfigMap app");
+    await t.page.locator(".brand", { hasText: t.namespace }).waitFor();
+    await t.audit("narrow");
+  },
 };
