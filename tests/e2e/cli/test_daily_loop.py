@@ -8,6 +8,7 @@ import time
 import pytest
 
 import ingress_fixtures as web
+import sandbox
 from common import wait_for
 from images import Registry, digest
 from local_clusters import LocalUser, fetch, request
@@ -16,7 +17,7 @@ from networks import dns_query, override_file
 from pods import start_pods
 
 HTTP, HTTPS, REGISTRY, BACKEND = 9080, 9444, 5005, 5432
-HOST_ADDRESS = "10.41.1.1"
+HOST_ADDRESS, MIRROR = "10.41.1.1", "10.43.0.99"
 NO_SUCH_NAME, REFUSED, SERVFAIL, NOT_IMPLEMENTED = 3, 5, 2, 4
 
 
@@ -54,8 +55,9 @@ def nameservers():
 @pytest.fixture(scope="module")
 def user(nameservers):
     web.serve("127.0.0.1", BACKEND)
-    user = LocalUser(12391)
-    user.skiff(f"up --allow-host-ports {BACKEND} --publish {HTTP}:80,{HTTPS}:443")
+    user = LocalUser(12393)
+    user.write("registries.yaml", f"mirrors: {{mirrored.example: {{endpoint: ['http://{MIRROR}']}}}}")
+    user.skiff(f"up --allow-host-ports {BACKEND},5000 --publish {HTTP}:80,{HTTPS}:443 --registries registries.yaml")
     user.load()
     return user
 
@@ -174,6 +176,14 @@ def test_a_pod_pushes_to_the_registry(api):
     url = f"http://host.skiff.internal:{REGISTRY}/v2/built/blobs/uploads/?digest={digest(b'layer')}"
     api.sh("client", f"wget -qO- --post-data=layer {url}")
     assert fetch(REGISTRY, f"/v2/built/blobs/{digest(b'layer')}") == "layer"
+
+
+def test_the_host_pulls_from_a_service_of_the_cluster(api):
+    Registry(sandbox.directory()).push("inside", "1", ["sh"])
+    service, endpoints = web.service("mirror", [HOST_ADDRESS], 5000)
+    service["spec"]["clusterIP"] = MIRROR
+    api.create(service, endpoints)
+    start_pods(api, busybox_pod("inside", container={"image": "mirrored.example/inside:1"}))
 
 
 def test_a_time_without_a_zone_is_not_guessed(user):

@@ -36,6 +36,8 @@ struct PullHost {
   std::function<Task<std::vector<RegistryAuth>>(ImageReference)> logins;
   // The "HOST[:PORT]" at which the host reaches the one that an image or a mirror names.
   std::function<std::string(const std::string&)> locate;
+  // For a registry that only the cluster's network reaches, by its URL; null for the others.
+  std::function<http::Connector(const http::Url&)> connector;
 };
 
 // Pulls for one node, with the code of ImageStore::pull(). It keeps no index: the node gets the

@@ -3,8 +3,10 @@
 #include "cluster/image_cache.hpp"
 #include "cluster/layer_services.hpp"
 #include "images/registry_options.hpp"
+#include "network/cluster_network.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -18,10 +20,31 @@ std::string host_socket(const LocalCluster& cluster) {
   return pulls_directory(cluster) + "/host.sock";
 }
 
+Task<Result<UniqueFd>> connect_inside(InitClient* network, http::Url url) {
+  SKIFF_CO_TRY(TcpSocket socket, co_await network->connect(url.host, url.port));
+  co_return UniqueFd(socket.release());
+}
+
+// For a registry at the address of a node, a pod or a Service.
+http::Connector connector_inside(InitClient* network, const LocalClusterSettings& settings,
+                                 const http::Url& url) {
+  const auto address = netlink::IpAddress::parse(url.host);
+  const auto flags = server::parse_server_options(settings.server_flags);
+  if (!address || address->v6 || !flags) return nullptr;
+  const auto& ranges = flags->node.cluster;
+  if (!cluster_network().range().contains(*address) && !ranges.cluster_cidr.contains(*address) &&
+      !ranges.service_cidr.contains(*address)) {
+    return nullptr;
+  }
+  return std::bind_front(connect_inside, network, url);
+}
+
 }  // namespace
 
-ImageHost::ImageHost(Env env, LocalCluster cluster, const LocalClusterSettings& settings)
+ImageHost::ImageHost(Env env, LocalCluster cluster, const LocalClusterSettings& settings,
+                     InitClient& network)
     : cluster_(std::move(cluster)),
+      network_(network),
       env_(with_pool(env, &blocking_)),
       uses_engines_(settings.image_cache && settings.logins),
       logins_(env, settings.logins ? host_sessions(static_cast<uid_t>(settings.user))
@@ -49,7 +72,8 @@ Result<runtime::LocalNodeSettings> ImageHost::add_node(const LocalClusterSetting
   runtime::PullHost host{.cache = options.root + "/cache",
                          .layer_socket = layer_socket(cluster_, settings, number),
                          .logins = std::bind_front(&RegistryLogins::find, &logins_),
-                         .locate = std::bind_front(registry_on_host, settings)};
+                         .locate = std::bind_front(registry_on_host, settings),
+                         .connector = std::bind_front(connector_inside, &network_, settings)};
   if (settings.image_cache) {
     host.cache = node.cache = image_cache_of(cluster_).root();
     node.cache_socket = host.layer_socket;

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "cluster/init_client.hpp"
 #include "images/engine_images.hpp"
 #include "images/registry_logins.hpp"
 #include "skiff/node/runtime/image_host.hpp"
@@ -15,7 +16,9 @@ namespace skiff::localcluster {
 
 class ImageHost final : public http::Handler {
  public:
-  ImageHost(Env env, LocalCluster cluster, const LocalClusterSettings& settings);
+  // `network` outlives this.
+  ImageHost(Env env, LocalCluster cluster, const LocalClusterSettings& settings,
+            InitClient& network);
 
   Result<void> listen();
   void start(client::HttpClient& client) { engines_.start(client); }
@@ -28,6 +31,7 @@ class ImageHost final : public http::Handler {
 
  private:
   LocalCluster cluster_;
+  InitClient& network_;
   BlockingPool blocking_{2};  // downloads must not delay the supervisor's other work
   Env env_;
   bool uses_engines_;

@@ -175,7 +175,7 @@ class Supervisor {
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
-        images_(env_, cluster_, settings_),
+        images_(env_, cluster_, settings_, init_client_),
         service_proxy_(env_, init_client_, static_cast<uid_t>(settings_.user)),
         tasks_(env_.executor),
         changed_(env_.executor) {}

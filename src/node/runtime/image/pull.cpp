@@ -330,8 +330,11 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
 }  // namespace
 
 Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
-    const RegistrySettings& settings) const {
+    const RegistrySettings& settings, const std::string& registry) const {
   http::ClientOptions http;
+  const auto url =
+      http::Url::parse(settings.endpoint.empty() ? "https://" + registry : settings.endpoint);
+  if (url && host.connector) http.connector = host.connector(*url);
   http.connect_timeout = http::kLimitEachStep;
   http.tls.insecure_skip_verify = settings.skip_tls_verify;
   http.tls.trust_system_too = true;  // blob storage and token services may have public certificates
@@ -359,7 +362,7 @@ Result<std::shared_ptr<http::Client>> ImageStore::State::client_for(
       return !entry.first.empty() && entry.second.use_count() == 1;
     });
   }
-  SKIFF_TRY(std::unique_ptr<http::Client> created, make_http(settings));
+  SKIFF_TRY(std::unique_ptr<http::Client> created, make_http(settings, registry));
   return clients[registry] = std::move(created);
 }
 

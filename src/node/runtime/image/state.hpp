@@ -192,7 +192,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
                                                      std::string digest);
 
   Task<Result<std::vector<Image>>> import_fd(int fd, std::string name, TagOrigin origin);
-  Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
+  Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings,
+                                                  const std::string& registry = "") const;
   // Hold the result while it is in use.
   Result<std::shared_ptr<http::Client>> client_for(const std::string& registry,
                                                    const RegistrySettings& settings);
