@@ -18,17 +18,19 @@ const colors = HighlightStyle.define([
   { tag: [tags.punctuation, tags.separator, tags.meta], color: "var(--dim)" },
 ]);
 
+const undoable = new Compartment();
+
 const base: Extension = [
   lineNumbers(),
   foldGutter(),
-  history(),
+  undoable.of(history()),
   drawSelection(),
   bracketMatching(),
   highlightActiveLine(),
   search({ top: true }),
   indentUnit.of("  "),
   yaml(),
-  EditorView.contentAttributes.of({ "aria-label": "YAML", "aria-description": "Press Escape and then Tab to leave the editor.", tabindex: "0" }),
+  EditorView.contentAttributes.of({ "aria-label": "YAML", "aria-description": "Press Escape and then Shift-Tab to reach the buttons.", tabindex: "0" }),
   syntaxHighlighting(colors),
   keymap.of([indentWithTab, ...defaultKeymap, ...historyKeymap, ...searchKeymap, ...foldKeymap]),
 ];
@@ -54,7 +56,7 @@ interface CodeProps {
   onText: (text: string) => void;
 }
 
-// A new `text` keeps the cursor and the scroll position.
+// A new `text` keeps the cursor and the scroll position. It ends the undo history, whose steps are for the earlier text.
 export function Code(props: CodeProps): JSX.Element {
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
@@ -69,7 +71,8 @@ export function Code(props: CodeProps): JSX.Element {
     const shown = view.current!.state.doc.toString();
     if (shown === props.text) return;
     const changes = diff(shown, props.text, { scanLimit: 500 }).map((c) => ({ from: c.fromA, to: c.toA, insert: props.text.slice(c.fromB, c.toB) }));
-    view.current!.dispatch({ changes, annotations: [Transaction.remote.of(true), Transaction.addToHistory.of(false)] });
+    view.current!.dispatch({ changes, annotations: Transaction.remote.of(true), effects: undoable.reconfigure([]) });
+    view.current!.dispatch({ effects: undoable.reconfigure(history()) });
   }, [props.text]);
   useLayoutEffect(() => view.current!.dispatch({ effects: access.reconfigure(EditorState.readOnly.of(props.readOnly)) }), [props.readOnly]);
   const lines = props.problems.flatMap((problem) => problem.line ?? []);

@@ -6,7 +6,7 @@ import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { ApiError, callDashboard } from "./api";
 import { discoveryStatus, rediscoverKinds } from "./kinds";
 import { useRead } from "./poll";
-import { notify } from "./state";
+import { cluster, notify } from "./state";
 import { hasData, type Status } from "./status";
 import { StatusLine } from "./status-view";
 
@@ -18,10 +18,16 @@ export function Page(props: {
   children: ComponentChildren;
 }): JSX.Element {
   const loading = props.status?.state === "loading";
+  const heading = useRef<HTMLHeadingElement>(null);
+  useLayoutEffect(() => {
+    const words = [...heading.current!.childNodes].map((node) => node.textContent);
+    const title = `${words.join(" ")} · ${cluster.value.context || "skiff"}`;
+    if (document.title !== title) document.title = title;
+  });
   return (
     <section class="page" data-state={props.status?.state}>
       <header>
-        <h1>{props.title}</h1>
+        <h1 ref={heading}>{props.title}</h1>
         <span class="note">{props.note}</span>
         {loading && <StatusLine status={props.status} />}
         <div class="tools">{props.tools}</div>
@@ -148,9 +154,14 @@ export function Confirm(props: {
   );
 }
 
-// The key "/" moves the focus here.
+// The key "/" moves the focus here, and Escape clears the search and leaves it.
 export function Search({ label = "Search", value, set }: { label?: string; value: string; set: (text: string) => void }): JSX.Element {
-  return <input class="search" type="search" placeholder="Search  /" aria-label={label} value={value} onInput={(e) => set(e.currentTarget.value)} />;
+  const onKey = (e: KeyboardEvent) => {
+    if (e.key !== "Escape" || e.isComposing) return;
+    set("");
+    document.querySelector("main")!.focus();
+  };
+  return <input class="search" type="search" placeholder="Search  /" aria-label={label} value={value} onInput={(e) => set(e.currentTarget.value)} onKeyDown={onKey} />;
 }
 
 export function State({ tone, children }: { tone: string; children: ComponentChildren }): JSX.Element {

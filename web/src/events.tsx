@@ -4,9 +4,10 @@ import { useMemo } from "preact/hooks";
 import { useSignal } from "@preact/signals";
 import { kindOf } from "./kinds";
 import { Limited } from "./limited";
+import { listOptions } from "./list-options";
 import { type Doc, objects, useLive } from "./live";
 import type { ObjectProps } from "./object-props";
-import { Empty, Page, State } from "./components";
+import { Empty, Page, Search, State } from "./components";
 import { linkToObject, viewRevision, namespace, now } from "./state";
 import { hasData } from "./status";
 import { StatusLine } from "./status-view";
@@ -83,22 +84,30 @@ export function Events(): JSX.Element {
   const only = useSignal(false);
   const path = namespace.value ? `/api/v1/namespaces/${encodeURIComponent(namespace.value)}/events` : "/api/v1/events";
   const { status, events } = useEvents(path);
-  const shown = only.value ? events.filter((r) => r.warning) : events;
+  const { search, words, setSearch } = listOptions([]);
+  const matches = (r: EventRow) => {
+    const text = `${r.reason} ${r.kind} ${r.namespace}/${r.name} ${r.message}`.toLowerCase();
+    return words.every((word) => text.includes(word));
+  };
+  const shown = events.filter((r) => (r.warning || !only.value) && matches(r));
   return (
     <Page
       title="Events"
       note={hasData(status) && String(shown.length)}
       status={status}
       tools={
-        <label class="switch">
-          <input type="checkbox" checked={only.value} onChange={() => (only.value = !only.value)} />
-          Warnings only
-        </label>
+        <>
+          <Search value={search} set={setSearch} />
+          <label class="switch">
+            <input type="checkbox" checked={only.value} onChange={() => (only.value = !only.value)} />
+            Warnings only
+          </label>
+        </>
       }
     >
       <div class="scroll" tabIndex={0}>
         <EventList events={shown} withObject />
-        {hasData(status) && !shown.length && <Empty>{only.value ? "No recent warnings." : "No recent events."}</Empty>}
+        {hasData(status) && !shown.length && <Empty>{words.length ? "No matches." : only.value ? "No recent warnings." : "No recent events."}</Empty>}
       </div>
     </Page>
   );

@@ -18,7 +18,7 @@ import { lazy, Page } from "./components";
 import { pollHistory, Timeline } from "./history";
 import { monitorConnection } from "./connection";
 import { entered, keepLoggedIn } from "./session";
-import { cluster, isHistorical, isNamespaceMissing, namespace, notice, route } from "./state";
+import { isHistorical, isNamespaceMissing, namespace, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
 
@@ -108,7 +108,6 @@ function Frame(): JSX.Element {
 function App(): JSX.Element {
   useLayoutEffect(() => {
     if (!entered.value) return;
-    document.title = `${cluster.value.context || "cluster"} · skiff`;
     if (!location.hash) history.replaceState(null, "", "#/overview");
     followKinds();
     void monitorConnection();

@@ -201,6 +201,12 @@ export const flows = {
     await page.getByLabel("Warnings only").check();
     await see("the oldest event");
     await page.getByLabel("Warnings only").uncheck();
+    await page.keyboard.press("/");
+    await page.keyboard.type("web OLDEST");
+    await see("the oldest event");
+    await page.keyboard.press("Escape");
+    await page.locator("main:focus").waitFor();
+    assert.match(await page.title(), /^Events · /);
     await button("Show more").click();
     await button("Show more").click();
     await see("the oldest event");

@@ -505,4 +505,22 @@ export const flows = {
     await t.page.locator(".brand", { hasText: t.namespace }).waitFor();
     await t.audit("narrow");
   },
+
+  async "the editor undoes only edits of the text that it shows"(t) {
+    const { page } = t;
+    await t.api.create(configMap("app", { colour: "red" }));
+    await edit(t, "core/configmaps", "app", "colour: red", "colour: blue");
+    await t.button("Discard").click();
+    await editorLine(t, "colour: red").click();
+    await page.keyboard.press("Control+z");
+    await page.keyboard.press("End");
+    await page.keyboard.type("dish");
+    await editorLine(t, /^ {2}colour: reddish$/).waitFor();
+    await page.keyboard.press("Control+z");
+    await t.see("You can review");
+    await page.keyboard.type("der");
+    await page.keyboard.press("Escape");
+    await page.keyboard.press("Shift+Tab");
+    await page.locator("button:focus", { hasText: "Review" }).waitFor();
+  },
 };
