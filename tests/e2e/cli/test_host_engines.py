@@ -37,7 +37,7 @@ def registry():
 
 def system_with(engine):
     release, program, version, has_containerd_store = ENGINES[engine]
-    system = systems.System(systems.tree(release, *PACKAGES[release]), cgroups=True)
+    system = systems.OverlaySystem(systems.tree(release, *PACKAGES[release]), cgroups=True)
     shutil.copy(SKIFF, system.root / "usr/local/bin/skiff")
     (system.root / "usr/bin" / ("podman" if program == "docker" else "docker")).unlink()
     assert f"version {version}" in system.as_root(f"{program} --version")
@@ -116,4 +116,4 @@ def test_no_engine(registry, who):
 def test_engine_that_hangs(registry, who):
     user = user_with_engines(who, "exec /bin/sleep 1000")
     assert_rule(user, "http://localhost:5000")
-    user.api().wait_event("matrix", "FailedToLoadImage", "docker")
+    user.api().wait_event("matrix", "FailedToLoadImage", "does not respond")

@@ -120,7 +120,7 @@ class TestAppArmor:
         )
 
     def test_firewalld(self, guest, who):
-        start = "systemctl start firewalld; firewall-cmd --state; nft list chains | grep filter_IN_public"
+        start = "systemctl start firewalld; firewall-cmd --state; firewall-cmd --get-default-zone | grep public"
         with changed(guest, start, "systemctl stop firewalld"), cluster(guest, who):
             pass
 

@@ -200,20 +200,24 @@ class ContainerBuilds:
         self.system.sh("test -O skiff/build/container/build/skiff")
 
     def the_package_starts_a_cluster_on_a_clean_system(self):
-        clean = System(tree("sid"))
-        clean.write(start_proxy())
-        releases.package(self.system.home / "skiff/build/skiff", clean.root / "srv/package")
-        clean.as_root(f"apt-get update; {APT_INSTALL} /srv/package/skiff_*.deb")
-        clean.as_root(": >/etc/subuid; : >/etc/subgid")
-        state = "dpkg-query --show; cat /etc/subuid /etc/subgid; ls -A /etc"
-        before = clean.sh(state)
-        assert "sudo skiff prepare" in clean.sh("skiff check", ok=False)
-        clean.sh("sudo skiff prepare; skiff check; skiff up", timeout=None)
-        check_ordinary_pods(clean.api("skiff"), "")
-        clean.sh("skiff down; sudo skiff prepare --undo")
-        assert clean.sh(state) == before
-        clean.sh("sudo apt-get purge --yes skiff")
-        assert not clean.has("skiff")
+        check_package(self.system.home / "skiff/build/skiff")
+
+
+def check_package(binary):
+    clean = System(tree("sid"))
+    clean.write(start_proxy())
+    releases.package(binary, clean.root / "srv/package")
+    clean.as_root(f"apt-get update; {APT_INSTALL} /srv/package/skiff_*.deb")
+    clean.as_root(": >/etc/subuid; : >/etc/subgid")
+    state = "dpkg-query --show; cat /etc/subuid /etc/subgid; ls -A /etc"
+    before = clean.sh(state)
+    assert "sudo skiff prepare" in clean.sh("skiff check", ok=False)
+    clean.sh("sudo skiff prepare; skiff check; skiff up", timeout=None)
+    check_ordinary_pods(clean.api("skiff"), "")
+    clean.sh("skiff down; sudo skiff prepare --undo")
+    assert clean.sh(state) == before
+    clean.sh("sudo apt-get purge --yes skiff")
+    assert not clean.has("skiff")
 
 
 def main():

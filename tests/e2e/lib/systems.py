@@ -24,7 +24,7 @@ DOCKER_PACKAGES = "docker.io", "docker-cli", "docker-buildx"  # of Debian unstab
 NO_BRIDGE = {"bridge": "none", "iptables": False, "ip6tables": False}  # so Docker loads no kernel modules
 APT_INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --no-install-recommends"
 # The kernel gives no user namespace to a process under chroot.
-BOOT = """cd "$0"; mount --bind . .; cd "$0"
+BOOT = """cd "$0"; mount --rbind . .; cd "$0"
 for place in dev proc sys; do mount --rbind /$place $place; done
 mount -t tmpfs -o mode=755 tmpfs run
 pivot_root . mnt; umount -l /mnt; echo; exec sleep infinity"""
@@ -118,7 +118,7 @@ class System:
     def __init__(self, source, cgroups=False):
         self.root = sandbox.directory() / "root"
         self.home = self.root / "home/you"
-        run("cp", "-a", source, self.root, timeout=None)
+        self.fill_root(source)
         mount_cgroups = enter_cgroup_namespace() if cgroups else "true"
         boot = "unshare", "--mount", "sh", "-ec", BOOT, self.root
         self.init = subprocess.Popen(boot, stdout=subprocess.PIPE)
@@ -133,6 +133,9 @@ class System:
             }
         )
         sandbox.logs.append(lambda: "".join(map(text_of, self.home.glob(".local/share/skiff/clusters/*/log"))))
+
+    def fill_root(self, source):
+        run("cp", "-a", source, self.root, timeout=None)
 
     def write(self, files):
         for path, text in files.items():
@@ -168,3 +171,13 @@ class System:
         wait_for("Docker", lambda: "API listen" in text_of(log) or daemon.poll() is not None, 600, 0.5)
         assert daemon.poll() is None, text_of(log)
         return daemon
+
+
+class OverlaySystem(System):
+    """Starts sooner, but has no package database. The directories of engines and clusters are not on the overlay."""
+
+    def fill_root(self, source):
+        script = """umask 022; mkdir root upper work
+            mount -t overlay -o "lowerdir=$0,upperdir=upper,workdir=work" overlay root
+            for place in home root var/lib; do mkdir -p disk/$place; mount --bind disk/$place root/$place; done"""
+        run("sh", "-ec", script, source, cwd=self.root.parent)
