@@ -16,7 +16,10 @@ const SHORT_VALUE = 90; // characters
 function FieldLine({ path, before, after }: Field): JSX.Element {
   const whole = useSignal(false);
   const long = [before, after].some((value) => value && value.length > SHORT_VALUE);
-  const shown = (value: string) => (whole.value ? value : short(value, SHORT_VALUE));
+  // A long value is cut around the first difference.
+  const same = long && before && after ? before.split("").findIndex((c, i) => c !== after[i]) : 0;
+  const from = Math.max(0, (same < 0 ? before!.length : same) - SHORT_VALUE / 2);
+  const shown = (value: string) => (whole.value ? value : short((from ? "…" : "") + value.slice(from), SHORT_VALUE));
   const style = whole.value ? "whole" : undefined;
   return (
     <li>

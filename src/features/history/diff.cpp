@@ -1,8 +1,10 @@
 #include "diff.hpp"
 
+#include <algorithm>
 #include <array>
 #include <set>
 
+#include "changed_lines.hpp"
 #include "shown_text.hpp"
 #include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -90,13 +92,52 @@ std::string hidden_text(const Value& v) {
                      v.is_string() ? v.as_string().size() : api::to_json(v).size());
 }
 
-std::string value_text(const Value& v, bool hidden) {
-  if (hidden) return hidden_text(v);
-  std::string text = api::to_json(v);
+// A long text is cut to the part that begins at about byte `from`.
+std::string shortened(const std::string& text, std::size_t from) {
   if (text.size() <= kMaxValueBytes) return text;
-  std::size_t end = kMaxValueBytes;
-  while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xC0U) == 0x80U) --end;
-  return fmt::format("{}... ({} characters)", text.substr(0, end), text.size());
+  const auto boundary = [&](std::size_t at) {
+    at = std::min(at, text.size());
+    while (at > 0 && (static_cast<unsigned char>(text[at]) & 0xC0U) == 0x80U) --at;
+    return at;
+  };
+  const std::size_t begin = boundary(from);
+  const std::size_t end = boundary(from + kMaxValueBytes);
+  return fmt::format("{}{}{} ({} characters)", begin > 0 ? "..." : "",
+                     text.substr(begin, end - begin), end < text.size() ? "..." : "", text.size());
+}
+
+// Where to cut two versions of a text, so that their first difference is visible.
+std::size_t cut_before_difference(const std::string& a, const std::string& b) {
+  const auto same = static_cast<std::size_t>(std::ranges::mismatch(a, b).in1 - a.begin());
+  return same < kMaxValueBytes / 2 ? 0 : same - (kMaxValueBytes / 4);
+}
+
+// The differences with each side as `format` writes it. A change to a file, such as in a ConfigMap,
+// becomes one field for each group of changed lines.
+std::vector<ShownField> formatted_fields(const std::vector<Difference>& differences, bool secret,
+                                         std::string (*format)(const Value&)) {
+  const auto is_file = [](const Value& v) {
+    return v.as_string().size() > kMaxValueBytes && std::ranges::count(v.as_string(), '\n') > 1;
+  };
+  const auto format_lines = [&](const std::string& lines) { return format(Value(lines)); };
+  std::vector<ShownField> out;
+  for (const Difference& d : differences) {
+    const bool hidden = secret && is_confidential(d.path);
+    if (!hidden && d.before != nullptr && d.after != nullptr && is_file(*d.before) &&
+        is_file(*d.after)) {
+      for (const ChangedLines& c : changed_lines(d.before->as_string(), d.after->as_string())) {
+        out.push_back({fmt::format("{}, line {}", d.path, c.line), c.before.transform(format_lines),
+                       c.after.transform(format_lines)});
+      }
+      continue;
+    }
+    const auto text = [&](const Value* v) -> std::optional<std::string> {
+      if (v == nullptr) return std::nullopt;
+      return hidden ? hidden_text(*v) : format(*v);
+    };
+    out.push_back({d.path, text(d.before), text(d.after)});
+  }
+  return out;
 }
 
 }  // namespace
@@ -133,17 +174,18 @@ std::vector<Difference> differences(const Value& before, const Value& after) {
 }
 
 std::string diff_text(const std::vector<Difference>& differences, bool secret) {
+  const auto as_json = [](const Value& v) { return api::to_json(v); };
   std::string out;
-  for (const Difference& d : differences) {
-    const bool hidden = secret && is_confidential(d.path);
+  for (const ShownField& f : formatted_fields(differences, secret, as_json)) {
     std::string line;
-    if (d.before == nullptr) {
-      line = "  + " + d.path + ": " + value_text(*d.after, hidden);
-    } else if (d.after == nullptr) {
-      line = "  - " + d.path + ": " + value_text(*d.before, hidden);
+    if (!f.before) {
+      line = "  + " + f.path + ": " + shortened(f.after.value_or(""), 0);
+    } else if (!f.after) {
+      line = "  - " + f.path + ": " + shortened(*f.before, 0);
     } else {
-      line = "    " + d.path + ": " + value_text(*d.before, hidden) + " \u2192 " +
-             value_text(*d.after, hidden);
+      const std::size_t from = cut_before_difference(*f.before, *f.after);
+      line = "    " + f.path + ": " + shortened(*f.before, from) + " \u2192 " +
+             shortened(*f.after, from);
     }
     out += one_line(line) + "\n";
   }
@@ -151,16 +193,9 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret) {
 }
 
 std::vector<ShownField> shown_fields(const Value& before, const Value& after, bool secret) {
-  std::vector<ShownField> out;
-  for (const Difference& d : differences(before, after)) {
-    const auto text = [&](const Value* v) -> std::optional<std::string> {
-      if (v == nullptr) return std::nullopt;
-      if (secret && is_confidential(d.path)) return hidden_text(*v);
-      return v->as_string().empty() ? api::to_json(*v) : std::string(v->as_string());
-    };
-    out.push_back({d.path, text(d.before), text(d.after)});
-  }
-  return out;
+  return formatted_fields(differences(before, after), secret, [](const Value& v) {
+    return v.as_string().empty() ? api::to_json(v) : std::string(v.as_string());
+  });
 }
 
 bool is_confidential(std::string_view path) {

@@ -29,8 +29,9 @@ std::string merge_key_value(const api::Value& element, std::string_view field);
 std::string member_path(const std::string& path, std::string_view name);
 std::string element_path(const std::string& path, std::string_view field, std::string_view id);
 
-// Prints one line per difference, like "  spec.replicas: 1 -> 3" with a Unicode arrow. Long values
-// are truncated. With `secret`, only the lengths of confidential values are shown.
+// Prints one line per difference, like "  spec.replicas: 1 -> 3" with a Unicode arrow. Long texts
+// are compared by lines, and long values are cut around their first difference. With `secret`, only
+// the lengths of confidential values are shown.
 std::string diff_text(const std::vector<Difference>& differences, bool secret);
 
 // Whether the field of a Secret at this path may hold its values. That includes all annotations,

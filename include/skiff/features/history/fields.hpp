@@ -21,7 +21,8 @@ struct ShownField {
     f("after", after);
   }
 };
-// With `secret`, only the lengths of confidential values are shown. No value is truncated.
+// With `secret`, only the lengths of confidential values are shown. No value is truncated, but of
+// a long text only the changed lines are shown.
 std::vector<ShownField> shown_fields(const api::Value& before, const api::Value& after,
                                      bool secret);
 

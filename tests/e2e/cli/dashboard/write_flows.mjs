@@ -523,4 +523,14 @@ export const flows = {
     await page.keyboard.press("Shift+Tab");
     await page.locator("button:focus", { hasText: "Review" }).waitFor();
   },
+
+  async "History and undo show the changed part of a long value"(t) {
+    const data = (word) => ({ file: Array.from({ length: 60 }, (_, i) => `option_${i + 1} = ${i === 4 || i === 44 ? word : "same"}`).join("\n"), line: "x".repeat(500) + word });
+    await t.api.create(configMap("app", data("on")));
+    await t.api.patch("configmap", "app", { data: data("off") });
+    await t.open(`object/core/configmaps/${t.namespace}/app/history`);
+    await t.page.locator("article", { hasText: /line 5option_5 = onoption_5 = off.*line 45option_45 = onoption_45 = off.*xon….*xoff/ }).waitFor();
+    await t.button("Undo this").click();
+    await inDialog(t, /line 45: "option_45 = off" → "option_45 = on".*xoff" \(505 characters\) → \.\.\.x+on"/s);
+  },
 };

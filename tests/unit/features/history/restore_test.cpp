@@ -34,6 +34,20 @@ TEST_CASE("differences are reported as field paths") {
         "  + m.labels.a: \"x\"\n  + m.labels.b: \"v\"\n");
 }
 
+TEST_CASE("a long text is compared by lines") {
+  const std::string first = std::string(200, 'x') + R"(\n)";
+  const auto file = [&](std::string_view lines) {
+    return fmt::format("f: \"{}{}\"", first, lines);
+  };
+  CHECK(diff(file(R"(a\nb\nc\nd\ne\n)"), file(R"(new\na\nB\nC\nd\n)")) ==
+        "  + f, line 2: \"new\"\n"
+        "    f, line 4: \"b\\nc\" \u2192 \"B\\nC\"\n"
+        "  - f, line 7: \"e\"\n");
+  CHECK(diff(file(R"(a\nb)"), file(R"(a\nb\n)")) == "  + f, line 4: \"\"\n");
+  CHECK(diff(file(R"(a\nb)"), file(R"(a\nc)"), /*secret=*/true) ==
+        "    f: (204 characters, not shown) \u2192 (204 characters, not shown)\n");
+}
+
 TEST_CASE("list elements are matched by their keys") {
   CHECK(diff("{c: [{name: a, image: x}, {name: b, image: old}]}",
              "{c: [{name: b, image: z}, {name: a, image: x}]}") ==
