@@ -12,6 +12,7 @@ export interface Meta {
   uid: string;
   creationTimestamp: string;
   deletionTimestamp?: string;
+  finalizers?: string[];
   resourceVersion?: string;
   generation?: number;
   labels?: Record<string, string>;

@@ -1,6 +1,6 @@
 // Definitions shared by the object detail view and its tabs.
 import type { Kind } from "./kinds";
-import type { Doc } from "./live";
+import type { Doc, Meta } from "./live";
 
 export interface ObjectProps {
   kind: Kind;
@@ -25,4 +25,18 @@ export function podSelector({ kind, doc }: ObjectProps): string {
   const labels = matchLabels && typeof matchLabels === "object" ? Object.entries(matchLabels) : [];
   const requirements: Requirement[] = Array.isArray(matchExpressions) ? matchExpressions : [];
   return [...labels.map(([key, value]) => `${key}=${value}`), ...requirements.map(requirementText)].join(",");
+}
+
+const POD_OWNERS = ["apps/ReplicaSet", "apps/StatefulSet", "apps/DaemonSet", "batch/Job", "/ReplicationController"];
+const MAX_NAME = 253;
+
+// Whether a pod that the object selects belongs to it. The selectors of workloads can overlap, as with a canary.
+export function includesPod({ kind, doc }: ObjectProps, pod: Meta): boolean {
+  const type = `${kind.group}/${kind.kind}`;
+  const owner = pod.ownerReferences?.find((o) => o.controller);
+  if (POD_OWNERS.includes(type)) return owner?.kind === kind.kind && owner.name === doc.metadata.name;
+  if (type !== "apps/Deployment") return true;
+  // A ReplicaSet that the Deployment has adopted has a name of its own, and no hash.
+  const hash = pod.labels?.["pod-template-hash"];
+  return owner?.kind === "ReplicaSet" && (!hash || owner.name === `${doc.metadata.name.slice(0, MAX_NAME - hash.length - 1)}-${hash}`);
 }

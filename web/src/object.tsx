@@ -6,7 +6,7 @@ import { ChangesOf } from "./changes";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { type Doc, documents, named, useLive } from "./live";
 import { Logs } from "./logs";
-import { podSelector, type ObjectProps } from "./object-props";
+import { includesPod, podSelector, type ObjectProps } from "./object-props";
 import { Empty, lazy, Page, State, UnknownKind } from "./components";
 import { Rollout } from "./rollout";
 import { go, isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
@@ -41,7 +41,7 @@ const TABS: Tab[] = [
 
 function LogsOf(shown: ObjectProps): JSX.Element {
   const { name, namespace = "" } = shown.doc.metadata;
-  return isPod(shown) ? <Logs namespace={namespace} names={[name]} /> : <Logs namespace={namespace} selector={podSelector(shown)} />;
+  return isPod(shown) ? <Logs namespace={namespace} names={[name]} /> : <Logs namespace={namespace} selector={podSelector(shown)} includes={(pod) => includesPod(shown, pod)} />;
 }
 
 // The latest value that was defined since `key` last changed.
@@ -105,6 +105,7 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
         <>
           {namespace}
           {gone && <State tone="bad">Deleted</State>}
+          {!gone && doc.metadata.deletionTimestamp && <State tone="wait">Terminating</State>}
         </>
       }
       tools={!isHistorical.value && !gone && <Actions kind={kind} targets={[shown.doc.metadata]} spec={shown.doc.spec ?? {}} deleted={() => go(linkToList(kind))} />}

@@ -182,6 +182,7 @@ export function Rows({ columns, brief, rows, withNamespace, order, onOrder, open
                     cell
                   ) : (
                     <a href={open(row)} tabIndex={-1}>
+                      {row.meta.deletionTimestamp && !row.cells.includes("Terminating") && <span class="state wait">Terminating: </span>}
                       {cell}
                     </a>
                   )}

@@ -6,7 +6,7 @@ import { Containers } from "./containers";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { LimitedText } from "./limited";
 import { type Doc, named, useLive } from "./live";
-import { podSelector, type ObjectProps } from "./object-props";
+import { includesPod, podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./rows";
 import { LastLogLines } from "./logs";
@@ -15,6 +15,8 @@ import { isHistorical, linkToObject, viewRevision, now } from "./state";
 import { hasData, type Status } from "./status";
 import { type Column, table, type Tone, toneOf } from "./table";
 import { age, countOf, fromBase64 } from "./text";
+import { TrafficProblem } from "./traffic";
+import { GATEWAY_GROUP } from "./traffic-graph";
 
 const REACHABLE = ["pods.", "services.", "ingresses.networking.k8s.io", "gateways.gateway.networking.k8s.io"];
 const BY_NAME = { column: -1, down: false };
@@ -64,12 +66,18 @@ function conditionTone(type: string, status: string): Tone {
   return "idle";
 }
 
-function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
-  const all: { type: string; status: string; reason?: string; message?: string; lastTransitionTime?: string }[] =
-    doc.status?.conditions ?? [];
-  if (!all.length) return null;
+interface Condition {
+  type: string;
+  status: string;
+  reason?: string;
+  message?: string;
+  lastTransitionTime?: string;
+}
+
+function Conditions({ title = "Conditions", all }: { title?: string; all?: Condition[] }): JSX.Element | null {
+  if (!Array.isArray(all) || !all.length) return null;
   return (
-    <Panel title="Conditions" class="conditions">
+    <Panel title={title} class="conditions">
       {all.map((c) => (
         <div class="line" key={c.type}>
           <State tone={conditionTone(c.type, c.status)}>{c.type}</State>
@@ -78,6 +86,18 @@ function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
         </div>
       ))}
     </Panel>
+  );
+}
+
+// A route has conditions for each of its parents, and a Gateway for each listener.
+function GatewayConditions({ doc }: { doc: Doc }): JSX.Element {
+  const parts: { name?: string; parentRef?: { kind?: string; name: string }; conditions?: Condition[] }[] = doc.status?.parents ?? doc.status?.listeners ?? [];
+  return (
+    <>
+      {parts.map(({ name, parentRef: parent, conditions }) => (
+        <Conditions title={parent ? `Conditions at ${parent.kind ?? "Gateway"} ${parent.name}` : `Conditions of listener ${name}`} all={conditions} />
+      ))}
+    </>
   );
 }
 
@@ -91,7 +111,7 @@ function Pods(shown: ObjectProps): JSX.Element | null {
   const pods = findKind("", "pods")!;
   const path = pathOf(pods, doc.metadata.namespace);
   const live = useLive(table(path, (c) => (columns.value = c), query), viewRevision.value, path + query);
-  const rows = sorted(live.items.value, BY_NAME, []);
+  const rows = sorted(live.items.value.filter((row) => includesPod(shown, row.meta)), BY_NAME, []);
   return (
     <Panel title="Pods" side={hasData(live.status.value) && rows.length} status={live.status.value} class="pods">
       <div style={{ height: Math.min(rows.length, 12) * 31 + 34 + "px" }}>
@@ -161,6 +181,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
     <div class="scroll" tabIndex={0}>
       <div class="columns">
         <div class="stack">
+          <TrafficProblem {...shown} />
           <Panel title="Details" status={status}>
             <dl>
               {facts.map(([name, value]) => {
@@ -176,6 +197,12 @@ export function Summary(shown: ObjectProps): JSX.Element {
                 {age(doc.metadata.creationTimestamp, now.value)} ago
                 <span class="dim"> {new Date(doc.metadata.creationTimestamp).toLocaleString()}</span>
               </Fact>
+              {doc.metadata.deletionTimestamp && (
+                <Fact name="Deletion">
+                  due {new Date(doc.metadata.deletionTimestamp).toLocaleString()}
+                  {doc.metadata.finalizers && `; waits for ${doc.metadata.finalizers.join(", ")}`}
+                </Fact>
+              )}
               <Owners doc={doc} />
               {labels.length > 0 && (
                 <Fact name="Labels">
@@ -189,7 +216,8 @@ export function Summary(shown: ObjectProps): JSX.Element {
               {notes.length > 0 && <Annotations notes={notes} secret={!kind.group && kind.plural === "secrets"} />}
             </dl>
           </Panel>
-          <Conditions doc={doc} />
+          <Conditions all={doc.status?.conditions} />
+          {kind.group === GATEWAY_GROUP && <GatewayConditions doc={doc} />}
         </div>
         <div class="stack">
           {kind.plural === "pods" && !kind.group && !isHistorical.value && <LastLogLines pod={doc} />}

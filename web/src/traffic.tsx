@@ -4,10 +4,11 @@ import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { callDashboard } from "./api";
 import { podSource } from "./cluster-model";
-import { Empty, Page } from "./components";
+import { Empty, Page, Panel, State } from "./components";
 import { findKind, pathOf } from "./kinds";
 import { type Doc, documents, useLive } from "./live";
-import { usePoll } from "./poll";
+import type { ObjectProps } from "./object-props";
+import { type Data, usePoll } from "./poll";
 import { linkToObject, namespace, viewRevision } from "./state";
 import { allOf, hasData, optional, type Status } from "./status";
 import { pluralTitle } from "./text";
@@ -117,6 +118,25 @@ function Graph({ boxes, edges, problems }: { boxes: Box[]; edges: Edge[]; proble
 
 const NO_CHECKS: Checks = { problems: {}, untested: [], links: [] };
 
+function useChecks(namespace: string, wanted = true): Data<Checks> {
+  const query = { namespace, revision: viewRevision.value };
+  return usePoll(async (abort) => (wanted ? callDashboard<Checks>("traffic", query, abort) : NO_CHECKS), CHECK_INTERVAL, JSON.stringify([query, wanted]));
+}
+
+// For the page of an Ingress, Gateway or route: the problem that Traffic shows for it, if any.
+export function TrafficProblem({ kind, doc }: ObjectProps): JSX.Element | null {
+  const { namespace = "", name, resourceVersion } = doc.metadata;
+  const checks = useChecks(namespace, kind.namespaced && (kind.group === GATEWAY_GROUP || kind.kind === "Ingress"));
+  useEffect(() => void (checks.value && checks.refresh()), [resourceVersion]);
+  const problem = checks.value?.problems[`${kind.plural}/${namespace}/${name}`];
+  if (!problem) return null;
+  return (
+    <Panel title="Needs attention" status={checks.status}>
+      <State tone="bad">{problem}</State>
+    </Panel>
+  );
+}
+
 export function Traffic(): JSX.Element {
   const path = pathOf(findKind("", "pods")!, namespace.value);
   const pods = useLive({ ...podSource, path }, viewRevision.value, path);
@@ -129,8 +149,7 @@ export function Traffic(): JSX.Element {
   const watched = [services, slices, ingresses, policies, gateways, ...routes];
   const contents = watched.map((w) => w.docs);
 
-  const query = { namespace: namespace.value, revision: viewRevision.value };
-  const checks = usePoll((abort) => callDashboard<Checks>("traffic", query, abort), CHECK_INTERVAL, JSON.stringify(query));
+  const checks = useChecks(namespace.value);
   useEffect(checks.refresh, contents);
   const { problems, untested, links } = checks.value ?? NO_CHECKS;
   const status = allOf(pods.status.value, ...watched.map((w) => w.status), optional("Checks", checks.status));

@@ -328,4 +328,30 @@ export const flows = {
     await cluster.set_rights([], reading("nodes", "namespaces", "pods"));
     await inState(page, "live");
   },
+
+  async "a workload has only its own pods, and its Service has all"({ page, open, see, api, namespace, eventually }) {
+    const { spec } = pod("", { command: ["sh", "-c", "hostname; exec sleep 1000"] });
+    const deployment = (name, labels) => ({ apiVersion: "apps/v1", kind: "Deployment", metadata: { name }, spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec } } });
+    await api.create(deployment("web", { app: "web" }), deployment("web-canary", { app: "web", track: "canary" }));
+    await api.create({ apiVersion: "v1", kind: "Service", metadata: { name: "web" }, spec: { selector: { app: "web" }, ports: [{ port: 80 }] } });
+    for (const name of ["web", "web-canary"]) await api.wait_rollout("deployment", name);
+    const all = await api.names("pod");
+    await open(`object/core/services/${namespace}/web/logs`);
+    await see("2 lines from 2 pods");
+    await open(`object/apps/deployments/${namespace}/web`);
+    await eventually(async () => assert.deepEqual(await names(page), all.filter((name) => !name.includes("canary"))));
+    await open(`object/apps/deployments/${namespace}/web/logs`);
+    await see("Following 1 container");
+  },
+
+  async "an object that waits for a finalizer is shown as terminating"({ page, open, see, row, api, namespace }) {
+    await api.create({ ...configMap("held"), metadata: { name: "held", finalizers: ["example.com/hold"] } });
+    await selector(page).selectOption(namespace);
+    await open("list/core/configmaps");
+    await api.delete("cm", "held", { wait: false });
+    await row("Terminating: held").click();
+    await page.locator(".note", { hasText: "Terminating" }).waitFor();
+    await see("waits for example.com/hold");
+    await api.patch("cm", "held", { metadata: { finalizers: null } });
+  },
 };

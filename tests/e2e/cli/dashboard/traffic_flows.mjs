@@ -102,7 +102,9 @@ export const flows = {
     await box("gateways", "gate").press("Enter");
     await page.locator("h1", { hasText: "gate" }).waitFor();
     await page.getByRole("navigation", { name: "Views" }).getByRole("link", { name: "HTTPRoutes" }).press("Enter");
-    await tab.row("front").waitFor();
+    await tab.row("front").click();
+    await page.locator(".panel", { hasText: /Needs attention.*has no ready endpoints/ }).waitFor();
+    await page.locator(".panel", { hasText: /Conditions at Gateway gate.*Accepted/ }).waitFor();
     await api.delete("namespace", namespace);
   },
 
