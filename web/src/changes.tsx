@@ -28,7 +28,7 @@ function Ago({ time }: { time: string }): JSX.Element {
 function Entry({ change: c, named }: { change: Change; named: boolean }): JSX.Element {
   const title = titleOf(c.kind, c);
   const object = { resource: c.group ? `${c.plural}.${c.group}` : c.plural, name: c.name, namespace: c.namespace };
-  const undo = () => askToUndo(`Undo this change to ${title}?`, { ...object, revision: c.revision - 1, keepLater: c.verb === "modified" });
+  const undo = () => askToUndo(`Undo this change to ${title}?`, { ...object, revision: c.revision - 1, keepLater: c.verb === "modified", onlyRecreate: c.verb === "deleted" });
   const restore = () => askToUndo(`Restore ${title} to its version of ${clock(c.time)}?`, { ...object, revision: c.revision });
   return (
     <article data-revision={c.revision}>

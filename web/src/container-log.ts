@@ -34,6 +34,8 @@ export class ContainerLog {
   readonly status = signal(LOADING);
   // The lines before this time have not been read. START if there are none.
   readonly unreadBefore = signal(START);
+  // The number of restarts before the first run that is read.
+  readonly earlierRuns = signal(0);
   // What the watch last reported, or null if the pod has left it.
   readonly container = signal<ContainerStatus | null>(null);
 
@@ -143,6 +145,7 @@ export class ContainerLog {
     const first = await firstTime(source, run, stopped);
     const tail = first && (await firstTime(source, run, stopped, TAIL));
     this.openRun = restartCount;
+    if (run === "current") this.earlierRuns.value = restartCount;
     this.cursor = new Cursor(tail || first || micros((state?.running ?? state?.terminated)?.startedAt));
     if (first < tail) this.unreadBefore.value = tail;
   }

@@ -4,7 +4,7 @@ import { route } from "./state";
 import type { Column } from "./table";
 
 // Replaces the current entry of the browser's history. An empty value removes the parameter.
-function setParameter(name: string, value: string): void {
+export function setParameter(name: string, value: string): void {
   const query = new URLSearchParams(route.value.query);
   if (value) query.set(name, value);
   else query.delete(name);

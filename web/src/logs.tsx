@@ -6,6 +6,7 @@ import { parseAnsi } from "./ansi";
 import { request } from "./api";
 import { Empty, Page, Panel, Search } from "./components";
 import { type ContainerStatus, containerStatuses, hasLog } from "./container-status";
+import { listOptions, setParameter } from "./list-options";
 import type { Doc } from "./live";
 import { START } from "./log-lines";
 import { logPath } from "./log-requests";
@@ -92,18 +93,18 @@ function SourceSelect({ sources, chosen }: { sources: LogSource[]; chosen: Signa
 }
 
 export function Logs(choice: PodChoice): JSX.Element {
-  const search = useSignal("");
+  const { search, setSearch } = listOptions([]);
   const only = useSignal("");
   const times = useSignal(false);
-  const previous = useSignal(false);
+  const previous = route.value.query.has("previous");
   const saving = useSignal(false);
-  const key = JSON.stringify([choice.namespace, choice.names, choice.selector, previous.value]);
-  const logs = useMemo(() => new PodLogs(choice, previous.value ? "previous" : "current"), [key]);
+  const key = JSON.stringify([choice.namespace, choice.names, choice.selector, previous]);
+  const logs = useMemo(() => new PodLogs(choice, previous ? "previous" : "current"), [key]);
   useEffect(() => () => logs.stop(), [logs]);
-  useEffect(() => void (search.value && logs.readAll()), [logs, search.value]);
+  useEffect(() => void (search && logs.readAll()), [logs, search]);
 
   const wants = (source: LogSource) => !only.value || choicesOf(source).includes(only.value);
-  const selection = useMemo(() => new LogSelection(logs.store, search.value, wants), [logs, search.value, only.value]);
+  const selection = useMemo(() => new LogSelection(logs.store, search, wants), [logs, search, only.value]);
   const { ids, lines } = useMemo(() => selection.update(), [selection, logs.revision.value]);
   const status = logs.status.value;
   const isWhole = logs.isWhole.value;
@@ -121,34 +122,35 @@ export function Logs(choice: PodChoice): JSX.Element {
   return (
     <div class="logs" data-state={status.state} data-whole={isWhole}>
       <div class="bar">
-        <Search label="Search in the logs" value={search.value} set={(text) => (search.value = text)} />
+        <Search label="Search in the logs" value={search} set={setSearch} />
         <SourceSelect sources={logs.sources.value} chosen={only} />
         <label class="switch">
           <input type="checkbox" checked={times.value} onChange={() => (times.value = !times.value)} />
           Timestamps
         </label>
         <label class="switch" title="Show the log of the container's previous run">
-          <input type="checkbox" checked={previous.value} onChange={() => (previous.value = !previous.value)} />
+          <input type="checkbox" checked={previous} onChange={() => setParameter("previous", previous ? "" : "1")} />
           Previous
         </label>
         <button onClick={download} disabled={saving.value || (isWhole && !lines)}>
-          {search.value ? "Download matches" : "Download"}
+          {search ? "Download matches" : "Download"}
         </button>
         {(hasData(status) || lines > 0) && (
           <span class="dim count">
-            {isTail && !search.value && "Last "}
-            {countOf(lines, search.value ? "matching line" : "line")}
+            {isTail && !search && "Last "}
+            {countOf(lines, search ? "matching line" : "line")}
             {pods > 1 && ` from ${countOf(pods, "pod")}`}
             {!isWhole && (isTail ? "; scroll up for more" : "; reading more…")}
           </span>
         )}
         <span class="dim activity" role="status">
-          {logs.activity.value}
+          {logs.activity(wants)}
         </span>
       </div>
       <StatusLine status={status} />
-      <LogText key={key + search.value + only.value} logs={logs} ids={ids} times={times.value}>
-        {!ids.length && isWhole && hasData(status) && <Empty>{search.value ? "No matches." : "No log output."}</Empty>}
+      <p class="dim earlier">{logs.earlierRuns(wants)}</p>
+      <LogText key={key + search + only.value} logs={logs} ids={ids} times={times.value}>
+        {!ids.length && isWhole && hasData(status) && <Empty>{search ? "No matches." : "No log output."}</Empty>}
       </LogText>
     </div>
   );

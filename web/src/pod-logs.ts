@@ -6,7 +6,7 @@ import { type ContainerStatus, containerStatuses, whyNotRunning } from "./contai
 import { type Doc, follow, type Live, type Meta, named, objects } from "./live";
 import { START } from "./log-lines";
 import type { Run } from "./log-requests";
-import { LogStore, MAX_LOG_BYTES } from "./log-store";
+import { type LogSource, LogStore, MAX_LOG_BYTES } from "./log-store";
 import { allOf, hasData, optional, partial, type Status } from "./status";
 import { bytes, countOf } from "./text";
 
@@ -76,15 +76,23 @@ export class PodLogs {
   }
 
   // What is being followed, or why nothing is.
-  readonly activity = computed(() => {
+  activity(wants: (source: LogSource) => boolean): string {
     if (!isCurrent(this.status.value)) return "";
     if (this.run === "previous") return this.logs.value.length ? "" : "No container has restarted.";
-    const present = this.logs.value.flatMap((log) => log.container.value ?? []);
+    const present = this.logs.value.flatMap((log) => (wants(log.options.source) && log.container.value) || []);
     const running = present.filter((c) => c.state?.running).length;
     if (running) return `Following ${countOf(running, "container")}` + (running < present.length ? ` of ${present.length}` : "");
     const first = present.find((c) => !c.state?.terminated) ?? present.at(-1);
     return first ? `Container ${first.name} ${whyNotRunning(first)}.` : "Waiting for pods";
-  });
+  }
+
+  // Empty unless a container had restarted before its log was opened.
+  earlierRuns(wants: (source: LogSource) => boolean): string {
+    const [first, ...others] = this.logs.value.filter((log) => log.earlierRuns.value && wants(log.options.source));
+    if (!first) return "";
+    const who = others.length ? `${others.length + 1} containers had restarted` : `Container ${first.options.source.container} had restarted ${countOf(first.earlierRuns.value, "time")}`;
+    return `${who} before this log begins. Previous shows the run before the last restart.`;
+  }
 
   // Reads the earlier lines of all containers, and resolves once each has them or has failed. False if this was stopped first.
   async readAll(): Promise<boolean> {

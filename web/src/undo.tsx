@@ -15,6 +15,7 @@ interface UndoRequest {
   namespace: string;
   revision: number; // the last one to keep
   keepLater?: boolean; // reverts only the object's change that follows `revision`
+  onlyRecreate?: boolean; // is refused if an object has the name
 }
 
 interface Preview {

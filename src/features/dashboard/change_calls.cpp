@@ -34,6 +34,7 @@ struct UndoArguments : history::UndoRequest {
     f("namespace", ns);
     f("revision", to_revision);
     f("keepLater", keep_later);
+    f("onlyRecreate", only_recreate);
     f("dryRun", dry_run);
     f("plan", plan);
   }

@@ -31,8 +31,9 @@ struct UndoOptions {
   std::int64_t before_revision = 0;  // the first change to revert
   std::optional<WallTime> to_time;   // the last instant to keep
   std::int64_t steps = 1;            // the number of changes of one object to revert
-  bool keep_later = false;  // revert only the change that follows `to_revision` in one object
-  bool dry_run = false;     // server-side
+  bool keep_later = false;     // revert only the change that follows `to_revision` in one object
+  bool only_recreate = false;  // refuse if an object has the name
+  bool dry_run = false;        // server-side
   bool allow_empty_volumes = false;
   bool partial = false;     // continue if some objects cannot be restored
   bool assume_yes = false;  // do not ask before deleting objects

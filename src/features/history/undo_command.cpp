@@ -149,6 +149,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   UndoOptions options;
   options.to_revision = undo_request.to_revision;
   options.keep_later = undo_request.keep_later;
+  options.only_recreate = undo_request.only_recreate;
   options.plan = undo_request.plan;
   if (!undo_request.resource.empty())
     request.arguments = {undo_request.resource, undo_request.name};

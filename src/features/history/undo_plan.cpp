@@ -295,6 +295,10 @@ Task<Result<void>> plan_object(Session* s, UndoOptions options, NamedResource na
   if (ObjectView(live).deleting()) {
     co_return bad_request(plan->subject + " is being deleted; retry once the deletion completes");
   }
+  if (options.only_recreate && !live.is_null()) {
+    co_return bad_request(plan->subject +
+                          " has been created again since; restore one of its versions instead");
+  }
   if (options.keep_later) {
     SKIFF_CO_TRY(state, co_await without_next_change(s, named, state, &live));
   }

@@ -14,6 +14,7 @@ struct UndoRequest {
   std::string ns;
   std::int64_t to_revision = 0;  // 0: before the last change; required for a whole namespace
   bool keep_later = false;       // revert only the object's change that follows `to_revision`
+  bool only_recreate = false;    // refuse if an object has the name
   bool dry_run = false;          // server-side dry run
   std::string plan;              // from the report of the dry run; required unless this is one
 };

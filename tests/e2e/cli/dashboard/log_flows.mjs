@@ -262,4 +262,17 @@ export const flows = {
     await screen("#");
     assert.deepEqual(sessions, ["/bin/sh", "echo", "/bin/sh"]);
   },
+
+  async "a restart before the log was opened is mentioned, and a reload keeps the choices"(t) {
+    await t.api.create(pod("again", "[ -e /work/ran ] && echo second && exec sleep 1000; touch /work/ran; echo first; echo other; exit 1"));
+    await t.eventually(async () => assert.equal(await t.api.logs("again"), "second\n"));
+    await t.api.wait_ready("again");
+    await openPod(t, "again");
+    await t.page.getByLabel("Search in the logs").fill("first");
+    await t.see("No matches.");
+    await t.see("Container box had restarted 1 time before this log begins.");
+    await t.page.getByLabel("Previous").check();
+    await t.page.reload();
+    await shows(t, "first");
+  },
 };

@@ -354,6 +354,10 @@ export const flows = {
     assert.deepEqual(await dataOf(t, "app"), { a: "a1", b: "b3" });
     await cluster.skiff("undo", "-n", t.namespace, "configmap/app");
     assert.deepEqual(await dataOf(t, "app"), { a: "a2", b: "b3" });
+    await t.api.delete("configmap", "app");
+    await t.api.create(configMap("app", { a: "rotated" }));
+    await page.locator("article", { has: page.locator(".state", { hasText: "deleted" }) }).getByRole("button", { name: "Undo this" }).click();
+    await inDialog(t, "Cannot undo: configmap/app has been created again since");
   },
 
   async "History pages and searches what skiff history lists"(t) {
