@@ -18,11 +18,41 @@ interface Forward {
   address: string;
 }
 
+const useForwards = () => usePoll((abort) => callDashboard<Forward[]>("forwards", {}, abort), 3000, "");
+
+function setForward(forward: Omit<Forward, "address">, stop: boolean, done: () => void): void {
+  const { namespace, name, service, port } = forward;
+  callDashboard("forward", { namespace, name, service, port, stop }).then(done, (e: Error) => notify(e.message, true));
+}
+
+// For the sidebar. A forward follows a name, and so outlasts its object.
+export function Forwards(): JSX.Element | null {
+  const { value: all, refresh } = useForwards();
+  if (!all?.length) return null;
+  return (
+    <section class="forwards">
+      <h2>Port forwards</h2>
+      {all.map((f) => {
+        const text = `${f.namespace}/${f.name}:${f.port}`;
+        return (
+          <div key={f.address}>
+            <a class="grow" href={linkToObject({ group: "", plural: f.service ? "services" : "pods" }, f.namespace, f.name)} title={f.address}>
+              {text}
+            </a>
+            <button aria-label={"Close " + text} onClick={() => setForward(f, true, refresh)}>
+              Close
+            </button>
+          </div>
+        );
+      })}
+    </section>
+  );
+}
+
 export function Access({ doc }: { doc: Doc }): JSX.Element | null {
   const nodes = usePoll((abort) => getJson<{ items: Doc[] }>(FIRST_LOCAL_NODE, undefined, abort), 5000, "");
-  const forwards = usePoll((abort) => callDashboard<Forward[]>("forwards", {}, abort), 3000, "");
-  const target = { namespace: doc.metadata.namespace, name: doc.metadata.name, service: doc.kind === "Service" };
-  const call = (name: string, params: object) => callDashboard(name, params).then(forwards.refresh, (e: Error) => notify(e.message, true));
+  const forwards = useForwards();
+  const target = { namespace: doc.metadata.namespace ?? "", name: doc.metadata.name, service: doc.kind === "Service" };
   if (nodes.status.state === "loading") return null;
   const own = (forwards.value ?? []).filter((f) => f.namespace === target.namespace && f.name === target.name && f.service === target.service);
   const routes = routesOf(doc, nodes.value && forwardingOf(nodes.value.items[0]));
@@ -48,13 +78,13 @@ export function Access({ doc }: { doc: Doc }): JSX.Element | null {
         </span>
         <span class="dim">{open ? `port ${port}` : route.note}</span>
         {service && <a href={linkToObject(SERVICES, doc.metadata.namespace, service)}>Service {service}</a>}
-        {port && !isHistorical.value && <button onClick={() => call("forward", { ...target, port, stop: !!open })}>{open ? "Stop" : "Forward"}</button>}
+        {port && !isHistorical.value && <button onClick={() => setForward({ ...target, port }, !!open, forwards.refresh)}>{open ? "Stop" : "Forward"}</button>}
       </div>
     );
   };
   const submit = (e: TargetedSubmitEvent<HTMLFormElement>) => {
     e.preventDefault();
-    void call("forward", { ...target, port: Number(new FormData(e.currentTarget).get("port")) });
+    setForward({ ...target, port: Number(new FormData(e.currentTarget).get("port")) }, false, forwards.refresh);
     e.currentTarget.reset();
   };
   return (

@@ -2,6 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
+import { Forwards } from "./access";
 import { callDashboard } from "./api";
 import { findKind, isCustom, kinds } from "./kinds";
 import { objects, useLive } from "./live";
@@ -126,6 +127,7 @@ export function Nav(): JSX.Element {
         <Item href={linkTo("events")}>Events</Item>
         {hasHistory.value && <Item href={linkTo("history")}>History</Item>}
         <Item href={linkTo("helm")}>Helm releases</Item>
+        <Forwards />
         {GROUPS.map(([title, names]) => (
           <section key={title}>
             <h2>{title}</h2>

@@ -43,7 +43,7 @@ function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Do
       <header>
         <b>{fresh ? "New" : "Old"}</b>
         <span class="dim">revision {revisionOf(doc)}</span>
-        <span class="dim grow">{age(doc.metadata.creationTimestamp, now.value)} ago</span>
+        <span class="dim grow">first created {age(doc.metadata.creationTimestamp, now.value)} ago</span>
         <State tone={ready >= wanted ? (wanted ? "good" : "idle") : "wait"}>
           {ready} of {wanted} ready
         </State>

@@ -81,7 +81,12 @@ export function tails(names: string[]): string[] {
   return words.map((w) => w.slice(same).join("-"));
 }
 
-// Decodes a value of a Secret as UTF-8.
+// Decodes a value of a Secret as UTF-8, or gives the size of other data.
 export function fromBase64(value: string): string {
-  return new TextDecoder().decode(Uint8Array.from(atob(value), (c) => c.charCodeAt(0)));
+  const data = Uint8Array.from(atob(value), (c) => c.charCodeAt(0));
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(data);
+  } catch {
+    return `(${countOf(data.length, "byte")} of binary data)`;
+  }
 }

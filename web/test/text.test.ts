@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { age, bytes, countOf, pluralTitle, quantity, tails } from "../src/text";
+import { age, bytes, countOf, fromBase64, pluralTitle, quantity, tails } from "../src/text";
 
 test("ages have two units while the first is small", () => {
   const now = Date.parse("2026-12-18T12:00:00Z");
@@ -32,4 +32,9 @@ test("names are told apart by their ends", () => {
   assert.deepEqual(tails(["shop-db-0", "shop-db-1"]), ["db-0", "db-1"]);
   assert.deepEqual(tails(["web", "web-1"]), ["web", "web-1"]);
   assert.deepEqual(tails(["alone-1"]), ["alone-1"]);
+});
+
+test("a Secret's value is shown only if it is text", () => {
+  assert.equal(fromBase64("w6Q="), "ä");
+  assert.equal(fromBase64("//4AYQ=="), "(4 bytes of binary data)");
 });

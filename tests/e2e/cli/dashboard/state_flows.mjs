@@ -354,4 +354,19 @@ export const flows = {
     await see("waits for example.com/hold");
     await api.patch("cm", "held", { metadata: { finalizers: null } });
   },
+
+  async "a forward can be closed after its pod has gone"({ page, open, button, api, namespace, audit }) {
+    await api.create(pod("server"));
+    await open(`object/core/pods/${namespace}/server`);
+    await page.getByLabel("Port to forward").fill("8080");
+    await page.keyboard.press("Enter");
+    await button("Stop").waitFor();
+    await api.delete("pod", "server");
+    await page.reload();
+    const close = button(`Close ${namespace}/server:8080`);
+    await close.waitFor();
+    await audit("forwards");
+    await close.click();
+    await close.waitFor({ state: "detached" });
+  },
 };
