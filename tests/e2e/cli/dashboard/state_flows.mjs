@@ -288,10 +288,12 @@ export const flows = {
   },
 
   async "a view that is first opened during an outage resumes"({ page, browser, open, see, cluster }) {
+    await page.getByRole("link", { name: "Deployments" }).waitFor(); // views wait for discovery
     await cluster.stop_open();
     await page.route("**/assets/*", (route) => route.abort()); // also those of SKIFF_WEB_DIST
     await open("new");
-    await see("Failed to load: skiff open is not responding");
+    await page.locator(".page", { hasText: "New object" }).getByText("Failed to load").waitFor();
+    await see("skiff open is not responding");
     await page.unrouteAll();
     await (await browser.newPage()).goto(await cluster.start_open());
     await page.bringToFront();
