@@ -68,12 +68,13 @@ std::string pull_advice(corev1::ContainerStatus c, const std::string& image) {
           kGuide);
     case wellknown::PullFailure::access_denied:
       // Registries also deny access to repositories that do not exist.
-      return "add credentials to the pod's imagePullSecrets, correct the image name or, for a "
-             "local build: " +
+      return "add credentials to the pod's imagePullSecrets (in a local cluster, docker login is "
+             "enough), correct the image name or, for a local build: " +
              load;
     case wellknown::PullFailure::registry_unavailable:
       return fmt::format(
-          "check the registry's name, and the node's DNS and proxy; a registry "
+          "check the registry's name, and the DNS and proxy of the node, or of a local cluster's "
+          "host; a registry "
           "without TLS needs an entry in registries.yaml{}",
           kGuide);
     case wellknown::PullFailure::rate_limited:

@@ -66,6 +66,17 @@ def test_a_helper_gets_the_variables_of_the_shell(api):
     assert api.sh("root", "cat /word; busybox stat -c ' %u' /home") == "private 1000\n"
 
 
+def test_a_failing_helper_is_named_without_its_output(user, api):
+    user.write("bin/docker-credential-cloud", "#!/bin/sh\necho session 4711 has expired >&2; exit 1\n", 0o755)
+    try:
+        api.create(private_pod("expired", imagePullPolicy="Always"))
+        pod = api.wait("pod", "expired", lambda pod: "credential helper" in str(pod["status"]))
+    finally:
+        user.write("bin/docker-credential-cloud", HELPER, 0o755)
+    assert "session 4711" not in str(pod) and "session 4711" in user.log()
+    api.delete("pod", "expired")
+
+
 def test_no_file_or_process_of_a_node_has_a_login(user, api):
     # The audit log has the command, which must not match itself.
     words = " ".join(f'-e "[{secret[0]}]{secret[1:]}"' for secret in (*SECRETS, "skiff-machine"))
@@ -172,4 +183,5 @@ def test_a_deleted_cache_is_filled_again(user, registry):
     wait_for("its files", lambda: user.skiff("kubectl exec old -- cat /word", ok=False).stdout == "private")
     assert "imported:1" not in user.skiff("image ls").stdout
     wait_for("the warning", lambda: "imported:1" in user.skiff("status lost", ok=False).stdout)
+    assert "private:1" not in user.skiff("status lost", ok=False).stdout, "a pulled image needs no attention"
     user.skiff("down lost")

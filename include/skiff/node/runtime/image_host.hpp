@@ -29,11 +29,16 @@ http::Connector connector_to(std::string path);
 Result<void> start_layer_service(UniqueFd listener, const std::string& store,
                                  const std::string& cache);
 
+struct HostLogins {
+  std::vector<RegistryAuth> auths;
+  std::string failure = {};  // for the node, if a file or a helper has failed; holds no secret
+};
+
 struct PullHost {
   std::string cache;         // the ImageCache for notes and claims
   std::string layer_socket;  // of the layer service that has the node's layers
   // The user's logins for an image. They are tried after the node's credentials.
-  std::function<Task<std::vector<RegistryAuth>>(ImageReference)> logins;
+  std::function<Task<HostLogins>(ImageReference)> logins;
   // The "HOST[:PORT]" at which the host reaches the one that an image or a mirror names.
   std::function<std::string(const std::string&)> locate;
   // For a registry that only the cluster's network reaches, by its URL; null for the others.

@@ -100,7 +100,7 @@ FoundLogins find_logins(const std::vector<HostSession>& sessions,
 RegistryLogins::RegistryLogins(Env env, std::vector<HostSession> sessions)
     : sessions_(std::move(sessions)), helpers_(env) {}
 
-Task<std::vector<runtime::RegistryAuth>> RegistryLogins::find(runtime::ImageReference image) {
+Task<runtime::HostLogins> RegistryLogins::find(runtime::ImageReference image) {
   auto read = [sessions = sessions_, image]() -> Result<FoundLogins> {
     return find_logins(sessions, image);
   };
@@ -110,7 +110,14 @@ Task<std::vector<runtime::RegistryAuth>> RegistryLogins::find(runtime::ImageRefe
   for (const Error& problem : found.problems) {
     log::warn("up", "failed to read a registry login", {{"error", problem}});
   }
-  co_return found.logins;
+  runtime::HostLogins out{found.logins};
+  // What a helper prints is not for pods.
+  if (!found.problems.empty()) {
+    out.failure =
+        "a credential helper or a login file on the host has failed, and the cluster's log says "
+        "how";
+  }
+  co_return out;
 }
 
 }  // namespace skiff::localcluster

@@ -6,7 +6,7 @@
 
 #include "images/host_session.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
-#include "skiff/node/runtime/images.hpp"
+#include "skiff/node/runtime/image_host.hpp"
 
 namespace skiff::localcluster {
 
@@ -15,7 +15,7 @@ class RegistryLogins {
   RegistryLogins(Env env, std::vector<HostSession> sessions);
 
   // Logs the files and credential helpers that fail, and goes on without them.
-  Task<std::vector<runtime::RegistryAuth>> find(runtime::ImageReference image);
+  Task<runtime::HostLogins> find(runtime::ImageReference image);
 
  private:
   std::vector<HostSession> sessions_;

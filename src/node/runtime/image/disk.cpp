@@ -126,19 +126,29 @@ Result<ImageIndex> ImageDisk::open(const DamageReporter& report) const {
   if (::chmod(root_.c_str(), 0700) != 0) return errno_error(errno, "chmod " + root_);
   SKIFF_TRY(ImageIndex index, read_index(report));
   std::erase_if(index.layers, [this](const auto& layer) { return !require_layer(layer.first); });
+  std::vector<std::string> imports;
   const std::size_t lost = std::erase_if(index.images, [&](const auto& image) {
     const auto present = [&](const std::string& id) { return index.layers.contains(id); };
     if (std::ranges::all_of(image.second.layers, present)) return false;
     const auto& tags = image.second.tags;
     log::warn("runtime", "a layer of an image is missing; pull or import the image again",
               {{"image", tags.empty() ? image.first : *tags.begin()}});
-    if (report) {
+    // Users delete caches, and a pod fetches what it needs again, except for an import.
+    if (cache_ && image.second.imported)
+      imports.push_back(tags.empty() ? image.first : *tags.begin());
+    if (report && !cache_) {
       report("", fmt::format("a layer of the image {} was missing; skiff removed the image, so "
                              "that it is pulled or preloaded again",
                              tags.empty() ? image.first : *tags.begin()));
     }
     return true;
   });
+  if (report && !imports.empty()) {
+    report("",
+           "the image cache has lost layers, as it does if you delete it; load or import these "
+           "images again: " +
+               join(imports, ", "));
+  }
   if (lost != 0) (void)write_index(index.encode());  // or the next start repeats this
   migrate(index);
   return index;

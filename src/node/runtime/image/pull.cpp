@@ -507,7 +507,7 @@ Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::pull_from(
   if (const std::size_t at = settings.endpoint.find(source_ref.registry); at != std::string::npos)
     settings.endpoint.replace(at, source_ref.registry.size(), address.registry);
   SKIFF_CO_TRY(const std::shared_ptr<http::Client> http, client_for(source_ref.registry, settings));
-  std::vector<RegistryAuth> logins;
+  HostLogins logins;
   if (host.logins) logins = co_await host.logins(address);
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     // Each pull holds its documents for as long as its registry stalls.
@@ -517,13 +517,15 @@ Task<Result<ImageStore::State::FetchedImage>> ImageStore::State::pull_from(
     return pull->offline ? fetch_offline(repository, ref) : fetch(pull, repository, ref);
   };
   std::vector<RegistryAuth> auths = keyring.find(source_ref);
-  auths.insert(auths.end(), logins.begin(), logins.end());
+  auths.insert(auths.end(), logins.auths.begin(), logins.auths.end());
   auto image = co_await fetch_with(auths);
   // An expired login must not keep the node from pulling a public image.
-  if (!image && image.error().code == Code::unauthorized && !logins.empty()) {
+  if (!image && image.error().code == Code::unauthorized && !logins.auths.empty()) {
     auto without_logins = co_await fetch_with(keyring.find(source_ref));
     if (without_logins) image = std::move(without_logins);
   }
+  if (!image && image.error().code == Code::unauthorized && !logins.failure.empty())
+    co_return annotate(image.error(), logins.failure);
   co_return std::move(image);
 }
 
