@@ -33,8 +33,13 @@ Result<runtime::RegistryAuth> run_credential_helper(const HostSession& user,
                        .input = server,
                        .timeout = kHelperTimeout};
   program.argv.insert(program.argv.end(), {name, "get"});
-  SKIFF_TRY(const sys::ProgramResult result, sys::run_program(program));
-  if (result.status != 0 && !result.errors.empty()) return unavailable(name + ": " + result.errors);
+  const Result<sys::ProgramResult> ran = sys::run_program(program);
+  if (!ran) return unavailable(name + ": " + ran.error().message);
+  const sys::ProgramResult& result = *ran;
+  // By the protocol, a helper prints its errors to standard output.
+  const std::string message = result.errors.empty() ? result.output : result.errors;
+  if (result.status != 0 && !message.empty() && !result.output.contains("credentials not found"))
+    return unavailable(name + ": " + message);
   const auto login = api::parse_json(result.output);
   if (result.status != 0 || !login || (*login)["Secret"].as_string().empty()) {
     return Error{Code::not_found, name + " has no login for " + server};
