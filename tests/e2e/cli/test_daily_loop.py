@@ -1,4 +1,4 @@
-"""What a developer's browser and pods see of a rootless cluster: ports in redirects, the host's names, and the registry."""
+"""What a developer sees of a rootless cluster: ports in redirects, the names of the host, and the registry."""
 import json
 import socket
 import struct

@@ -398,7 +398,7 @@ def test_nul_characters(api):
 def test_unpacking_is_confined(tmp_path):
     """Inspects `skiff unpack-layer` while it waits for its input."""
     (tmp_path / "layer").mkdir()
-    command = [SKIFF, "unpack-layer", tmp_path, "1000000", "100", "100", "100"]
+    command = [SKIFF, "unpack-layer", tmp_path, "1000000", "100"]
     child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     wait_for("the seccomp filter", lambda: "Seccomp:\t2" in text_of(f"/proc/{child.pid}/status"))
     status = text_of(f"/proc/{child.pid}/status")
