@@ -106,6 +106,7 @@ nav:
   - reference/metrics.md
   - reference/k3s.md
   - reference/networking.md
+  - reference/outgoing-connections.md
   - reference/ingress-annotations.md
   - SECURITY.md
   - CHANGELOG.md
