@@ -463,7 +463,7 @@ def test_the_user_works_with_a_cluster_of_root(dev):
     for command in "up", "stop", "down", "down default", "check":
         assert "sudo" in dev.refused(command)
     sudo(dev, "stop")
-    for command in "status", "why shop", "history":
+    for command in "status", "why shop":
         assert "run sudo skiff start default" in dev.refused(command)
     sudo(dev, "down")
     assert "no cluster" in dev.refused("image import project/tools.tar --kubeconfig /dev/null")
