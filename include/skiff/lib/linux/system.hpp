@@ -129,8 +129,4 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
 // about a microsecond each. Thread-safe.
 void drop_program_pages() noexcept;
 
-// Checks that directories below `directory` work as overlayfs layers, with a test mount in a
-// child's private mount namespace.
-Result<void> probe_overlay(const std::string& directory);
-
 }  // namespace skiff::sys

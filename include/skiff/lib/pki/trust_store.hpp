@@ -40,7 +40,7 @@ class TrustStore {
   // Other text and other kinds of block are ignored. Code::invalid if `pem` has no certificate.
   Result<void> add_pem(std::string_view pem, IfInvalid if_invalid = IfInvalid::skip);
   // Adds the host's CAs, if it has any. SSL_CERT_FILE replaces its bundle, and SSL_CERT_DIR its
-  // directories. Fails if SSL_CERT_FILE has no certificate. Blocks.
+  // directories. Fails if SSL_CERT_FILE is unusable and no other CA is found. Blocks.
   Result<void> add_system();
 
   // In the order in which they were added, each once.
