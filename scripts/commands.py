@@ -9,7 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from typing import Any, Callable, Iterator, NoReturn, Union
+from typing import Any, Callable, Iterator, Union
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 Word = Union[str, pathlib.Path]
@@ -30,11 +30,16 @@ def say(message: str) -> None:
 
 def call(*command: Word, **options: Any) -> subprocess.CompletedProcess[str]:
     """Runs a program. After a signal, waits for the program, which may have to clean up."""
+    starting.append([])  # an exception within Popen() would leave the program running
     try:
         process = subprocess.Popen(command, text=True, **options)
     except OSError as error:
+        for number in starting.pop():
+            interrupt(number, None)
         raise Failure(f"failed to run {command[0]}: {error.strerror}") from error
     try:
+        for number in starting.pop():
+            interrupt(number, None)
         out, errors = process.communicate()
     except Interrupted as interruption:
         if interruption.number != signal.SIGINT:  # a terminal sends that one to the whole process group
@@ -77,7 +82,13 @@ def locked(path: pathlib.Path) -> Iterator[None]:
         yield
 
 
-def interrupt(number: int, _frame: object) -> NoReturn:
+starting: list[list[int]] = []  # while call() starts a program: the signals that have arrived
+
+
+def interrupt(number: int, _frame: object) -> None:
+    if starting:
+        starting[-1].append(number)
+        return
     raise Interrupted(number)
 
 

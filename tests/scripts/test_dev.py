@@ -144,3 +144,11 @@ def test_dev_run_says_what_it_will_install_before_it_does(checkout):
     plan, _ = errors.split("./dev: installing absent")
     assert plan.startswith("./dev: this command will\n  1. install with apt, as root: absent\n")
     assert "install Node.js" in plan and "compile skiff, in " in plan
+
+
+def test_a_signal_during_the_start_of_a_program_reaches_it(checkout):
+    script = """import commands, os, signal
+hang_up = lambda: os.kill(os.getppid(), signal.SIGHUP)
+commands.main(lambda: commands.run("/bin/sh", "-c", "/bin/sleep 1 >&- 2>&-; echo outlived", preexec_fn=hang_up))"""
+    done = in_scripts(checkout, script)
+    assert (done.returncode, done.stdout) == (128 + signal.SIGHUP, "")
