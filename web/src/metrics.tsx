@@ -6,7 +6,7 @@ import "uplot/dist/uPlot.min.css";
 import { Empty, Page, Panel } from "./components";
 import { type Chart, type Sampler, type Series, startSampling } from "./metric-samples";
 import { isDark } from "./state";
-import { bytes } from "./text";
+import { bytes, clock } from "./text";
 
 const HUES = ["accent", "hue1", "hue2", "hue3", "hue4", "hue5", "hue6", "hue7"];
 
@@ -14,7 +14,7 @@ const INTERVAL_MS = 3000; // between samples while the charts are shown
 const SPAN = 60; // minimum x-axis range in seconds
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, i) => 2 ** i); // tick increments for byte axes
 
-const timeOfDay = (seconds: number) => new Date(seconds * 1000).toLocaleTimeString([], { hour12: false });
+const timeOfDay = (seconds: number) => clock(seconds * 1000);
 
 interface PlotProps {
   times: number[];

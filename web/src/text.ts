@@ -64,8 +64,10 @@ export function cores(n: number): string {
   return n >= 10 ? String(Math.round(n)) : n.toFixed(n >= 1 ? 1 : 2);
 }
 
+// The local time of day. Formatting by locale would delay the first view, because it loads the locale's data.
 export function clock(time: string | number): string {
-  return new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
+  const date = new Date(time);
+  return [date.getHours(), date.getMinutes(), date.getSeconds()].map((part) => String(part).padStart(2, "0")).join(":");
 }
 
 export function short(text: string, max: number): string {
