@@ -1,6 +1,8 @@
 // Definitions shared by the object detail view and its tabs.
 import type { Kind } from "./kinds";
-import type { Doc, Meta } from "./live";
+import { type Doc, type Meta, objects, useLive } from "./live";
+import { viewRevision } from "./state";
+import { partial, type Status } from "./status";
 
 export interface ObjectProps {
   kind: Kind;
@@ -28,15 +30,24 @@ export function podSelector({ kind, doc }: ObjectProps): string {
 }
 
 const POD_OWNERS = ["apps/ReplicaSet", "apps/StatefulSet", "apps/DaemonSet", "batch/Job", "/ReplicationController"];
-const MAX_NAME = 253;
 
-// Whether a pod that the object selects belongs to it. The selectors of workloads can overlap, as with a canary.
-export function includesPod({ kind, doc }: ObjectProps, pod: Meta): boolean {
+export interface PodFilter {
+  includes: (pod: Pick<Meta, "ownerReferences">) => boolean; // subscribes the caller, as reading a signal does
+  status: Status;
+}
+
+// Which of the pods that the object selects belong to it. The selectors of workloads can overlap, as with a canary.
+export function usePodFilter(shown: ObjectProps): PodFilter {
+  const { kind, doc } = shown;
   const type = `${kind.group}/${kind.kind}`;
-  const owner = pod.ownerReferences?.find((o) => o.controller);
-  if (POD_OWNERS.includes(type)) return owner?.kind === kind.kind && owner.name === doc.metadata.name;
-  if (type !== "apps/Deployment") return true;
-  // A ReplicaSet that the Deployment has adopted has a name of its own, and no hash.
-  const hash = pod.labels?.["pod-template-hash"];
-  return owner?.kind === "ReplicaSet" && (!hash || owner.name === `${doc.metadata.name.slice(0, MAX_NAME - hash.length - 1)}-${hash}`);
+  const controllerOf = (meta: Pick<Meta, "ownerReferences">) => meta.ownerReferences?.find((o) => o.controller);
+  const isOwn = (meta: Pick<Meta, "ownerReferences">) => controllerOf(meta)?.kind === kind.kind && controllerOf(meta)?.name === doc.metadata.name;
+  const path = `/apis/apps/v1/namespaces/${doc.metadata.namespace}/replicasets`;
+  const query = "labelSelector=" + encodeURIComponent(podSelector(shown));
+  const source = objects(path, ({ metadata }) => ({ uid: metadata.uid, isOwn: isOwn(metadata) }), query);
+  const sets = useLive(type === "apps/Deployment" ? source : undefined, viewRevision.value, [type, doc.metadata.name, path, query].join());
+  const isRefused = () => sets.status.value.state === "forbidden";
+  const status = isRefused() ? partial("pods of other Deployments may be included, because you may not list ReplicaSets") : sets.status.value;
+  if (type !== "apps/Deployment") return { includes: POD_OWNERS.includes(type) ? isOwn : () => true, status };
+  return { includes: (pod) => isRefused() || sets.items.value.some((set) => set.isOwn && set.uid === controllerOf(pod)?.uid), status };
 }

@@ -6,11 +6,12 @@ import { ChangesOf } from "./changes";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { type Doc, documents, named, useLive } from "./live";
 import { Logs } from "./logs";
-import { includesPod, podSelector, type ObjectProps } from "./object-props";
+import { podSelector, type ObjectProps, usePodFilter } from "./object-props";
 import { Empty, lazy, Page, State, UnknownKind } from "./components";
 import { Rollout } from "./rollout";
 import { go, isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
 import { hasData, type Status } from "./status";
+import { StatusLine } from "./status-view";
 import { Summary } from "./summary";
 import { Scheduling } from "./scheduling";
 import { useMemo, useRef } from "preact/hooks";
@@ -41,7 +42,14 @@ const TABS: Tab[] = [
 
 function LogsOf(shown: ObjectProps): JSX.Element {
   const { name, namespace = "" } = shown.doc.metadata;
-  return isPod(shown) ? <Logs namespace={namespace} names={[name]} /> : <Logs namespace={namespace} selector={podSelector(shown)} includes={(pod) => includesPod(shown, pod)} />;
+  const { includes, status } = usePodFilter(shown);
+  if (isPod(shown)) return <Logs namespace={namespace} names={[name]} />;
+  return (
+    <>
+      {status.state !== "stale" && <StatusLine status={status} />}
+      {hasData(status) && <Logs namespace={namespace} selector={podSelector(shown)} includes={includes} />}
+    </>
+  );
 }
 
 // The latest value that was defined since `key` last changed.

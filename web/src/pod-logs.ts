@@ -7,6 +7,7 @@ import { type Doc, follow, type Live, type Meta, named, objects } from "./live";
 import { START } from "./log-lines";
 import type { Run } from "./log-requests";
 import { type LogSource, LogStore, MAX_LOG_BYTES } from "./log-store";
+import type { PodFilter } from "./object-props";
 import { allOf, hasData, optional, partial, type Status } from "./status";
 import { bytes, countOf } from "./text";
 
@@ -14,13 +15,13 @@ export interface PodChoice {
   namespace: string;
   names?: string[]; // pod names, as "namespace/name" or "name"
   selector?: string;
-  includes?: (pod: Meta) => boolean; // narrows the selector
+  includes?: PodFilter["includes"]; // narrows the selector
 }
 
 interface Pod {
   uid: string;
   name: string;
-  isIncluded: boolean;
+  ownerReferences: Meta["ownerReferences"];
   containers: ContainerStatus[];
   initCount: number; // the first of `containers`
 }
@@ -36,8 +37,8 @@ const BULK_REDRAW_DELAY = 500; // while earlier lines are being read
 
 const isCurrent = ({ state }: Status) => state === "live" || state === "partial";
 
-function watchPods({ namespace, names, selector = "", includes = () => true }: PodChoice): PodWatch[] {
-  const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, isIncluded: includes(doc.metadata), containers: containerStatuses(doc), initCount: doc.spec.initContainers?.length ?? 0 });
+function watchPods({ namespace, names, selector = "" }: PodChoice): PodWatch[] {
+  const reduce = (doc: Doc): Pod => ({ uid: doc.metadata.uid, name: doc.metadata.name, ownerReferences: doc.metadata.ownerReferences, containers: containerStatuses(doc), initCount: doc.spec.initContainers?.length ?? 0 });
   const podsIn = (where: string, query = "") => objects(`/api/v1/namespaces/${where}/pods`, reduce, query);
   if (!names) return [{ namespace, live: follow(podsIn(namespace, "labelSelector=" + encodeURIComponent(selector)), 0) }];
   const qualified = names.map((name) => (name.includes("/") ? name.split("/") : [namespace, name]));
@@ -65,7 +66,7 @@ export class PodLogs {
   readonly status = computed(() => withConnection(this.ownStatus()));
 
   constructor(
-    choice: PodChoice,
+    private readonly choice: PodChoice,
     private readonly run: Run,
   ) {
     this.watches = watchPods(choice);
@@ -121,7 +122,7 @@ export class PodLogs {
     return effect(() => {
       if (!hasData(live.status.value)) return;
       const absent = new Set(this.logs.peek().filter((log) => log.options.source.namespace === namespace));
-      for (const { uid, name, containers, initCount } of live.items.value.filter((pod) => names?.has(pod.name) ?? pod.isIncluded)) {
+      for (const { uid, name, containers, initCount } of live.items.value.filter((pod) => names?.has(pod.name) ?? this.choice.includes?.(pod) ?? true)) {
         for (const container of containers.filter((c) => this.run === "current" || c.lastState?.terminated)) {
           const known = this.byKey.get(`${uid}/${container.name}`);
           if (known) {

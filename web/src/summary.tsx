@@ -6,13 +6,13 @@ import { Containers } from "./containers";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { LimitedText } from "./limited";
 import { type Doc, named, useLive } from "./live";
-import { includesPod, podSelector, type ObjectProps } from "./object-props";
+import { podSelector, type ObjectProps, usePodFilter } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./rows";
 import { LastLogLines } from "./logs";
 import { sorted } from "./sorting";
 import { isHistorical, linkToObject, viewRevision, now } from "./state";
-import { hasData, type Status } from "./status";
+import { allOf, hasData, type Status } from "./status";
 import { type Column, table, type Tone, toneOf } from "./table";
 import { age, countOf, fromBase64 } from "./text";
 import { TrafficProblem } from "./traffic";
@@ -111,9 +111,11 @@ function Pods(shown: ObjectProps): JSX.Element | null {
   const pods = findKind("", "pods")!;
   const path = pathOf(pods, doc.metadata.namespace);
   const live = useLive(table(path, (c) => (columns.value = c), query), viewRevision.value, path + query);
-  const rows = sorted(live.items.value.filter((row) => includesPod(shown, row.meta)), BY_NAME, []);
+  const filter = usePodFilter(shown);
+  const status = allOf(live.status.value, filter.status);
+  const rows = sorted(live.items.value.filter((row) => filter.includes(row.meta)), BY_NAME, []);
   return (
-    <Panel title="Pods" side={hasData(live.status.value) && rows.length} status={live.status.value} class="pods">
+    <Panel title="Pods" side={hasData(status) && rows.length} status={status} class="pods">
       <div style={{ height: Math.min(rows.length, 12) * 31 + 34 + "px" }}>
         <Rows
           columns={columns.value.slice(0, 7)}

@@ -344,6 +344,15 @@ export const flows = {
     await eventually(async () => assert.deepEqual(await names(page), all.filter((name) => !name.includes("canary"))));
     await open(`object/apps/deployments/${namespace}/web/logs`);
     await see("Following 1 container");
+
+    // The adopted ReplicaSet keeps the name of its first owner.
+    await api.delete("deployment", "web");
+    await api.delete("deployment", "web-canary", { propagationPolicy: "Orphan" });
+    await api.create(deployment("heir", { app: "web", track: "canary" }));
+    await open(`object/apps/deployments/${namespace}/heir`);
+    await eventually(async () => assert.deepEqual(await names(page), all.filter((name) => name.includes("canary"))));
+    await open(`object/apps/deployments/${namespace}/heir/logs`);
+    await see("Following 1 container");
   },
 
   async "an object that waits for a finalizer is shown as terminating"({ page, open, see, row, api, namespace }) {
