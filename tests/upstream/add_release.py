@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Adds a release of Kubernetes to the schema, the table of feature gates and version.hpp, and lists what needs a person.
 
-It takes names, types, protobuf numbers and merge markers, but no descriptions. Earlier releases stay as they are.
-It can be repeated for the newest release. See "Adding a release" in docs/internals/upstream.md.
+The release is the one after the newest, or the one before the oldest. The command takes names, types, protobuf numbers
+and merge markers, but no descriptions. The other releases stay as they are. It can be repeated for the newest and the
+oldest release. See "Adding a release" in docs/internals/upstream.md.
 """
 import argparse
 import collections
@@ -15,7 +16,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "li
 import api_diff
 import gate_table
 from common import ROOT
-from go_types import GoTypes, Incomplete
+from go_types import GoGates, GoTypes, Incomplete
 from schema_files import Schema, covers
 
 # The shapes of api_diff.fields() that have another name in the schema language.
@@ -36,6 +37,12 @@ STANDARD_VERBS = ["create", "delete", "deletecollection", "get", "list", "patch"
 # Upstream's comment tags that state a default or a constraint.
 RULE_TAG = re.compile(r"default|k8s:(?!.*\b(optional|required|list[A-Z]\w+|opaqueType|conversion-gen)\b)")
 ENABLED = ("on", "locked_on")
+# Where upstream lists its gates, from which release on. Before 1.33, some or all are only in the Go files.
+GATE_LISTS = {
+    32: "test/featuregates_linter/test_data/versioned_feature_list.yaml",
+    33: "test/compatibility_lifecycle/reference/versioned_feature_list.yaml",
+}
+BOUNDS = "kOldestRelease", "kNewestRelease"  # in version.hpp
 
 # The sections of the report.
 UNCHANGED = "Not changed, because the schema language cannot limit it to a release"
@@ -72,9 +79,12 @@ def markers(field):
 class Update:
     """Changes a Schema and the gates in memory, so that release `minor` is as upstream describes it."""
 
-    def __init__(self, schema, gates, minor, fields, go_types):
+    def __init__(self, schema, gates, minor, is_oldest, fields, go_types):
         self.schema, self.gates, self.minor, self.fields, self.go_types = schema, gates, minor, fields, go_types
-        self.since, self.until = f"since(1.{minor})", f"until(1.{minor - 1})"
+        self.is_oldest = is_oldest
+        # The attributes that limit a line to this release, and to the others.
+        self.only_this = f"until(1.{minor})" if is_oldest else f"since(1.{minor})"
+        self.only_others = f"since(1.{minor + 1})" if is_oldest else f"until(1.{minor - 1})"
         self.notes = collections.defaultdict(list)
         self.visited = set()
 
@@ -97,12 +107,24 @@ class Update:
             elif state != "absent" and (state in ENABLED) != (before in ENABLED):
                 self.notes[GATES].append(f"{name}: {before} -> {state}")
 
+    def prepend_gates(self, states):
+        for name in sorted(self.gates.keys() | states.keys()):
+            gate, state = self.gates.setdefault(name, gate_table.Gate({})), states.get(name, "absent")
+            after = gate.state(self.minor + 1)
+            if state != gate.state(self.minor) and after != "absent" and (state in ENABLED) != (after in ENABLED):
+                self.notes[GATES].append(f"{name}: {state} -> {after}")
+            later = {minor: one for minor, one in gate.changes.items() if minor > self.minor + 1}
+            first = {self.minor: state} if state != "absent" else {}
+            gate.changes = first | ({self.minor + 1: after} if after != state else {}) | later
+            if not gate.changes:
+                del self.gates[name]
+
     def end(self, line, siblings):
-        """Makes the previous release the last one that has `line`."""
-        if self.since in line.words:
+        """Leaves `line` to the other releases."""
+        if self.only_this in line.words:
             siblings.remove(line)
         else:
-            line.words.append(self.until)
+            line.words.append(self.only_others)
 
     def package(self, prefix, attributes=()):
         if not (package := self.schema.package(prefix=prefix)):
@@ -142,7 +164,7 @@ class Update:
         line = package.find("type", short)
         if is_new := not line:
             # The types of meta are in the tables even if no resource contains them.
-            words = ["type", short] + ["atomic"] * bool(atomic) + [self.since] * (package.name == "meta")
+            words = ["type", short] + ["atomic"] * bool(atomic) + [self.only_this] * (package.name == "meta")
             line = package.add(words, user if user in package.all("type") else None)
             self.notes[FIELDS].append(f"{package.name}.{short}")
         elif definition and atomic != ("atomic" in line.words):
@@ -171,20 +193,22 @@ class Update:
             key = ["inline", kind] if member.embedded else [member.name]
             declared = [other for other in line.members if other.words[: len(key)] == key]
             current = next((other for other in declared if covers(other.words, self.minor)), None)
-            position = line.members.index(declared[-1]) + 1 if declared else position
+            if declared:  # they are in the order of their releases
+                position = line.members.index(declared[0]) if self.is_oldest else line.members.index(declared[-1]) + 1
             subject = f"{title}.{member.name}" if member.name else f"{title}: inline {kind}"
             if member.embedded and not current and not is_new:
                 self.notes[UNCHANGED].append(subject + " is new")
             elif not current:
                 words = key + [f"@{member.number}"] * bool(member.number)
                 current = line.add(words if member.embedded else self.new_field(member, field, kind, is_new), position)
-                position += 1
                 if not member.embedded:
                     rules = [f"+{tag}" for tag in member.tags if RULE_TAG.match(tag)]
                     self.notes[FIELDS].append(" ".join([subject, *current.words[1:], *rules]))
             elif not member.embedded:
                 current = self.update_field(package, line, current, subject, member, field, kind)
-                position = line.members.index(current) + 1
+                self.add_gates(current, subject, member)
+            if current:
+                position = max(index for index, other in enumerate(line.members) if other.words[: len(key)] == key) + 1
             kept.append(current)
         for other in [other for other in line.members if other not in kept and covers(other.words, self.minor)]:
             if other.words[0] == "inline":
@@ -198,10 +222,20 @@ class Update:
         always = field["required"] or not (member.omitted or is_struct(field) and not member.pointer)
         words = [member.name, kind + "?" * member.pointer + "!" * always]
         words += [f"@{member.number}"] * bool(member.number) + markers(field)
-        words += ["optional"] * (always and not field["required"]) + [self.since] * (not in_new_type)
-        tagged = [name for tag in member.tags if tag.startswith("featureGate=") for name in tag[12:].split(",")]
-        gates = [name for name in tagged if name in self.gates and self.gates[name].state(self.minor) in ("on", "off")]
+        words += ["optional"] * (always and not field["required"]) + [self.only_this] * (not in_new_type)
+        gates = self.tagged_gates(member, "on", "off")
         return words + [f"gate({' '.join(gates)})"] * bool(gates)
+
+    def tagged_gates(self, member, *states):
+        tagged = [name for tag in member.tags if tag.startswith("featureGate=") for name in tag[12:].split(",")]
+        return [name for name in tagged if name in self.gates and self.gates[name].state(self.minor) in states]
+
+    def add_gates(self, line, subject, member):
+        """A field that later releases always store may have been behind a disabled gate."""
+        gates = self.tagged_gates(member, "off") if self.is_oldest and line.attribute("gate") is None else []
+        if gates := [name for name in gates if self.gates[name].state(self.minor + 1) in ENABLED]:
+            line.words.append(f"gate({' '.join(gates)})")
+            self.notes[CHANGED].append(f"{subject}: {line.words[-1]}")
 
     def update_field(self, package, parent, line, subject, member, field, kind):
         """Returns the line that declares the field in the new release."""
@@ -213,7 +247,7 @@ class Update:
         optional = line.attribute("optional")
         required = "!" in written and (optional is None or not covers([optional], self.minor))
         never_empty = line.attribute("default") is not None or is_struct(field) and not pointer
-        always = field["required"] or ("!" in written if never_empty else not member.omitted)
+        always = field["required"] or ("!" in written if never_empty or optional else not member.omitted)
         # OpenAPI does not show whether an `any` value is atomic.
         wanted = markers(field) + ["atomic"] * (kind == "any" and "atomic" in line.words[2:])
         wanted = [f"@{member.number}"] * bool(member.number) + list(dict.fromkeys(wanted))
@@ -221,16 +255,16 @@ class Update:
         same = set(own) == set(wanted) and ("!" in written) == always
         if same and required == field["required"]:
             return line
-        if same and not optional and self.since not in line.words:
+        if same and not optional and self.only_this not in line.words:
             line.discard("optional")
-            line.words.append(f"optional({self.until if field['required'] else self.since})")
+            line.words.append(f"optional({self.only_others if field['required'] else self.only_this})")
         else:
-            earlier, line = line, parent.add(line.words, parent.members.index(line) + 1)
-            line.description = earlier.description
-            self.end(earlier, parent.members)
-            line.discard("optional", "since", *(word.split("(")[0] for word in own))
+            other, line = line, parent.add(line.words, parent.members.index(line) + (not self.is_oldest))
+            line.description = other.description
+            self.end(other, parent.members)
+            line.discard("optional", "since", "until", *(word.split("(")[0] for word in own))
             line.words[1:2] = [written.rstrip("!") + "!" * always, *wanted]
-            line.words += ["optional"] * (always and not field["required"]) + [self.since]
+            line.words += ["optional"] * (always and not field["required"]) + [self.only_this]
         # The schema language has no required field that is left out when it is empty.
         encoded = "!" not in written and always and member.omitted and not never_empty
         remark = "; unlike upstream, skiff now encodes it when it is empty" * encoded
@@ -260,7 +294,7 @@ class Update:
                 body, words, line = definition, resource_words(plural, entry), resource
             self.update_type(body or "")
             if not line:
-                words += [self.since] * (not sub or self.since not in resource.words)
+                words += [self.only_this] * (not sub or self.only_this not in resource.words)
                 line = resource.add(words, len(subs)) if sub else package.add(words)
                 self.notes[RESOURCES].append(f"{version} {name}")
             elif not covers(line.words, self.minor) or set(words) != set(filter(is_discovered, line.words)):
@@ -324,33 +358,49 @@ def locate(directories, relative):
     raise Incomplete(f"no directory has {relative}")
 
 
+def gate_states(directories, minor):
+    """Name -> the name of its GateState."""
+    go = GoGates(directories if minor < 34 else [])
+    states = go.unversioned()
+    if known := [path for since, path in GATE_LISTS.items() if since <= minor]:
+        gate_list = locate(directories, known[-1])
+        if (latest := api_diff.latest_gate_change(gate_list)) != minor:
+            raise Incomplete(f"the feature gates are those of 1.{latest}")
+        states |= api_diff.upstream_gates(gate_list, f"1.{minor}")
+    if not states:
+        raise Incomplete("no directory has a table of feature gates")
+    return {go.name(identifier): state for identifier, state in states.items()}
+
+
 def add_release(root, minor, directories):
     """Returns the new content of each file, and the notes by section."""
     header, table = root / "include/skiff/api/version.hpp", root / gate_table.PATH
-    newest = int(re.search(r"kNewestRelease\{(\d+)\}", header.read_text())[1])
-    if minor not in (newest, newest + 1):
-        raise Incomplete(f"the newest release is 1.{newest}; name it or the next one")
+    oldest, newest = (int(re.search(rf"{name}\{{(\d+)\}}", header.read_text())[1]) for name in BOUNDS)
+    if minor not in (oldest - 1, oldest, newest, newest + 1):
+        raise Incomplete(f"the releases are 1.{oldest} to 1.{newest}; name one of these two, or its neighbor outside")
+    is_oldest = minor < newest
     document = json.loads(locate(directories, "api/openapi-spec/swagger.json").read_text())
     resources = api_diff.resources(api_diff.read_discovery(locate(directories, "api/discovery")))
-    gate_list = locate(directories, "test/compatibility_lifecycle/reference/versioned_feature_list.yaml")
     if not resources:
         raise Incomplete("api/discovery lists no resource")
-    if (latest := api_diff.latest_gate_change(gate_list)) != minor:
-        raise Incomplete(f"the feature gates are those of 1.{latest}")
+    states = gate_states(directories, minor)
     go_types = GoTypes(path for directory in directories for path in sorted(directory.rglob("generated.proto")))
 
     schema, gates = Schema(root / "src/api/schema"), gate_table.parse(table.read_text())
-    update = Update(schema, gates, minor, api_diff.fields(document), go_types)
-    update.update_gates(api_diff.upstream_gates(gate_list, f"1.{minor}"))
+    update = Update(schema, gates, minor, is_oldest, api_diff.fields(document), go_types)
+    (update.prepend_gates if is_oldest else update.update_gates)(states)
     update.update_resources(resources, kinds_of(document))
     update.update_other_types()
     update.compare_enums()
-    if minor > newest:
-        next(line for line in schema.files["meta"] if line.words[0] == "releases").words.append(f"1.{minor}")
+    bounds = min(oldest, minor), max(newest, minor)
+    releases = next(line for line in schema.files["meta"] if line.words[0] == "releases")
+    releases.words[1:] = [f"1.{one}" for one in range(bounds[0], bounds[1] + 1)]
     texts = schema.texts()
     if gates != gate_table.parse(table.read_text()):  # otherwise, rows that clang-format has wrapped stay so
         texts[table] = gate_table.replace_rows(table.read_text(), gates)
-    texts[header] = header.read_text().replace(f"kNewestRelease{{{newest}}}", f"kNewestRelease{{{minor}}}")
+    texts[header] = header.read_text()
+    for name, bound in zip(BOUNDS, bounds):
+        texts[header] = re.sub(rf"{name}\{{\d+\}}", f"{name}{{{bound}}}", texts[header])
     return texts, update.notes
 
 

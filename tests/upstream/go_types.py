@@ -22,6 +22,33 @@ class Member:
     tags: list  # the comments that start with "+", without it
 
 
+def openapi_prefix(doc, proto_package):
+    """Before 1.35, doc.go does not state it, and it follows from the import path, as the protobuf package does."""
+    if stated := doc.exists() and re.search(r"\+k8s:openapi-model-package=(\S+)", doc.read_text()):
+        return stated[1]
+    return proto_package.startswith("k8s.io.") and "io.k8s." + proto_package.removeprefix("k8s.io.").replace("_", "-")
+
+
+class GoGates:
+    """What the Go files of releases before 1.34 add to upstream's list of feature gates."""
+
+    def __init__(self, directories):
+        found = [(top, path) for top in directories for path in sorted(top.rglob("kube_features.go"))]
+        self._go = "".join(path.read_text() for top, path in found if not path.is_relative_to(top / "test"))
+        self._constants = dict(re.findall(r'(\w+)(?: +featuregate\.Feature)? += "?(\w+)"?\n', self._go))
+
+    def name(self, identifier):
+        return self._constants.get(identifier, identifier)
+
+    def unversioned(self):
+        """Go identifier -> the name of its GateState."""
+        return {
+            identifier: "locked_" * ("LockToDefault: true" in rest) + ("on" if self.name(default) == "true" else "off")
+            for identifier, default, rest in re.findall(r"(\w+): +\{Default: (\w+)(.*)\}", self._go)
+            if identifier in self._constants
+        }
+
+
 class GoTypes:
     """Names are those of OpenAPI definitions, such as io.k8s.api.apps.v1.Deployment."""
 
@@ -30,10 +57,10 @@ class GoTypes:
         self._prefixes = {}  # by protobuf package, whose name changes when the Go package moves
         for path in proto_files:
             text = re.sub(r"(?m)^\s*//.*\n", "", path.read_text())
-            doc = path.with_name("doc.go")
-            if prefix := doc.exists() and re.search(r"\+k8s:openapi-model-package=(\S+)", doc.read_text()):
-                self._protos[prefix[1]] = path.parent, text
-                self._prefixes["." + re.search(r"^package (\S+);", text, re.M)[1]] = prefix[1]
+            package = re.search(r"^package (\S+);", text, re.M)[1]
+            if prefix := openapi_prefix(path.with_name("doc.go"), package):
+                self._protos[prefix] = path.parent, text
+                self._prefixes["." + package] = prefix
 
     @functools.cache
     def _sources(self, prefix):

@@ -18,6 +18,7 @@ import collections
 import copy
 import functools
 import http.client
+import itertools
 import json
 import pathlib
 import random
@@ -86,6 +87,7 @@ SAMPLES = {
     "string": ["abc", "abc", "example.com/abc", "True"],
 }
 DROP, UID = object(), "00000000-0000-0000-0000-000000000000"
+NAMESPACE = {"metadata": {"name": "differ"}}
 Answer = collections.namedtuple("Answer", "code body warnings")
 
 
@@ -383,6 +385,17 @@ def request(verb, doc, path, value, present):
     return {"create": "POST", "apply": "PATCH"}.get(verb, "PUT"), changed(doc, path, value)
 
 
+def remove(server, url):
+    deleted = server.request("DELETE", url + "?gracePeriodSeconds=0&propagationPolicy=Background")
+    if deleted.body.get("metadata", {}).get("finalizers"):
+        server.request("PATCH", url, {"metadata": {"finalizers": None}}, MEDIA["merge"])
+
+
+def have_parted(case):
+    """Whether the servers have stored different objects."""
+    return "dryRun" not in case["url"] and any(d[0] in CLASSES[:5] for d in case["differences"])
+
+
 def one_round(servers, doc, collection, has_status, mutator):
     """Yields cases. What differs in the unmutated object counts once; the round ends where the stored states part."""
     url, known = collection + "/" + doc["metadata"]["name"], set()
@@ -400,6 +413,7 @@ def one_round(servers, doc, collection, has_status, mutator):
             "value": "<dropped>" if value is DROP else value,
             "codes": [a.code, b.code],
             "differences": found,
+            "method": method,
             "url": target,
             "body": body,
         }
@@ -431,17 +445,72 @@ def one_round(servers, doc, collection, has_status, mutator):
             target = url + "/status" * status + "?fieldManager=" + random.choice("abc")
             target += random.choice(["", "&force=true"] if verb == "apply" else ["", "&dryRun=All"])
             yield (last := case(verb, method, target, body, path, value))
-            if "dryRun" not in target and any(d[0] in CLASSES[:5] for d in last["differences"]):
+            if have_parted(last):
                 return
     finally:
         for server in servers:
-            if (
-                server.request("DELETE", url + "?gracePeriodSeconds=0&propagationPolicy=Background")
-                .body.get("metadata", {})
-                .get("finalizers")
-            ):
-                server.request("PATCH", url, {"metadata": {"finalizers": None}}, MEDIA["merge"])
+            remove(server, url)
         settle()
+
+
+def rounds(servers, docs, seed, wanted_kinds=""):
+    """Yields the cases of one round after another, as long as the servers answer."""
+    reference, mutators = servers[0], {}
+    served = lambda s, v, kind: {
+        r["name"]: r for r in s.get(root(v)).get("resources", []) if r["kind"] == kind and "patch" in r["verbs"]
+    }
+    kinds = [k for k in sorted(docs) if re.search(wanted_kinds, "/".join(k)) and all(served(s, *k) for s in servers)]
+    if not kinds:
+        sys.exit("no manifest is of a kind that both servers serve")
+    for server in servers:
+        server.request("POST", "/api/v1/namespaces", NAMESPACE)
+    for number in itertools.count(1):
+        if not all(s.request("GET", "/version").code == 200 for s in servers):
+            return
+        random.seed(name := "d%d-%d" % (seed, number))
+        version, kind = key = random.choices(kinds, [len(docs[k]) ** 0.35 for k in kinds])[0]
+        if key not in mutators:
+            mutators[key] = Mutator(
+                reference.get("/openapi/v3" + root(version)).get("components", {}).get("schemas", {}), kind
+            )
+        resources = served(reference, *key)
+        plural = min(resources)
+        collection = root(version) + "/namespaces/differ" * resources[plural]["namespaced"] + "/" + plural
+        doc = prepare(json.loads(random.choice(docs[key])), name, reference)
+        yield one_round(servers, doc, collection, plural + "/status" in resources, mutators[key])
+
+
+class Report:
+    def __init__(self, log):
+        self.log, self.total = log, 0
+        self.tally, self.groups = collections.defaultdict(collections.Counter), collections.defaultdict(list)
+
+    def add(self, case):
+        self.total += 1
+        worst = min((d[0] for d in case["differences"]), key=CLASSES.index, default="alike")
+        for row in (case["verb"], "all"):
+            self.tally[row][worst] += 1
+        for what, field, *sides in case["differences"]:
+            self.groups[CLASSES.index(what), re.sub(r".*template\.spec\b", "spec", field)].append((case, sides))
+        if self.log:
+            print(json.dumps(case), file=self.log, flush=True)
+
+    def print(self):
+        """Returns the exit status."""
+        for (rank, field), cases in sorted(self.groups.items(), key=lambda g: (g[0][0], -len(g[1]))):
+            case, sides = cases[0]
+            kinds = ", ".join(sorted({c["kind"] for c, _ in cases}))
+            print("%s %s: %d in %s" % (CLASSES[rank], field, len(cases), kinds))
+            print("    %s %s %s = %.120s" % (case["verb"], case["kind"], case["path"], json.dumps(case["value"])))
+            print("    reference: %.240s\n    subject:   %.240s" % tuple(sides))
+        for verb, row in sorted(self.tally.items()):
+            print(
+                "%-10s %6d cases, %.1f%% alike;" % (verb, row.total(), 100 * row["alike"] / row.total()),
+                *("%s %d" % (c, row[c]) for c in CLASSES),
+            )
+        other = sum(self.tally["all"][c] for c in ("crashes", "refuses", "accepts"))
+        print("%.2f%% have the same verdict" % (100 - 100 * other / max(self.total, 1)))
+        return int(bool(self.groups))
 
 
 def main():
@@ -452,47 +521,14 @@ def main():
     parser.add_argument("--kinds", default="", help="only those whose apiVersion/Kind matches")
     parser.add_argument("--log", type=argparse.FileType("w"))
     args = parser.parse_args()
-    servers, docs, mutators = (args.reference, args.subject), manifests(args.folders), {}
-    served = lambda s, v, kind: {
-        r["name"]: r for r in s.get(root(v)).get("resources", []) if r["kind"] == kind and "patch" in r["verbs"]
-    }
-    kinds = [k for k in sorted(docs) if re.search(args.kinds, "/".join(k)) and all(served(s, *k) for s in servers)]
-    if not kinds:
-        sys.exit("no manifest is of a kind that both servers serve")
-    for server in servers:
-        server.request("POST", "/api/v1/namespaces", {"metadata": {"name": "differ"}})
-    tally, groups, total, rounds = collections.defaultdict(collections.Counter), collections.defaultdict(list), 0, 0
-    while total < args.count and all(s.request("GET", "/version").code == 200 for s in servers):
-        random.seed(name := "d%d-%d" % (args.seed, rounds := rounds + 1))
-        version, kind = key = random.choices(kinds, [len(docs[k]) ** 0.35 for k in kinds])[0]
-        if key not in mutators:
-            mutators[key] = Mutator(
-                args.reference.get("/openapi/v3" + root(version)).get("components", {}).get("schemas", {}), kind
-            )
-        resources = served(args.reference, *key)
-        plural = min(resources)
-        collection = root(version) + "/namespaces/differ" * resources[plural]["namespaced"] + "/" + plural
-        doc = prepare(json.loads(random.choice(docs[key])), name, args.reference)
-        for case in one_round(servers, doc, collection, plural + "/status" in resources, mutators[key]):
-            total += 1
-            worst = min((d[0] for d in case["differences"]), key=CLASSES.index, default="alike")
-            for row in (case["verb"], "all"):
-                tally[row][worst] += 1
-            for what, field, *sides in case["differences"]:
-                groups[CLASSES.index(what), re.sub(r".*template\.spec\b", "spec", field)].append((case, sides))
-            if args.log:
-                print(json.dumps(case), file=args.log, flush=True)
-    for (rank, field), cases in sorted(groups.items(), key=lambda g: (g[0][0], -len(g[1]))):
-        case, sides = cases[0]
-        print("%s %s: %d in %s" % (CLASSES[rank], field, len(cases), ", ".join(sorted({c["kind"] for c, _ in cases}))))
-        print("    %s %s %s = %.120s" % (case["verb"], case["kind"], case["path"], json.dumps(case["value"])))
-        print("    reference: %.240s\n    subject:   %.240s" % tuple(sides))
-    for verb, row in sorted(tally.items()):
-        print(
-            "%-10s %6d cases, %.1f%% alike;" % (verb, row.total(), 100 * row["alike"] / row.total()),
-            *("%s %d" % (c, row[c]) for c in CLASSES),
-        )
-    return "a server stopped answering after %d cases" % total if total < args.count else int(bool(groups))
+    servers, report = (args.reference, args.subject), Report(args.log)
+    for cases in rounds(servers, manifests(args.folders), args.seed, args.kinds):
+        for case in cases:
+            report.add(case)
+        if report.total >= args.count:
+            return report.print()
+    report.print()
+    return "a server stopped answering after %d cases" % report.total
 
 
 if __name__ == "__main__":

@@ -39,6 +39,8 @@ Result<void> emulate(const Emulation& emulation);
 
 // Whether `release` has a built-in resource.
 bool has_resource(Release release, const Resource& resource);
+// Whether a resource is built into another release, but not into the current one.
+bool is_of_other_release(std::string_view group, std::string_view version, std::string_view plural);
 // The fields, as "Type.field", that `doc` uses and `target` does not have or has disabled. `doc` is
 // a stored object of a resource of the current release. Its status and default values do not count.
 class UnsupportedFields {

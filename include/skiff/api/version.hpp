@@ -17,12 +17,25 @@ struct Release {
   auto operator<=>(const Release&) const = default;
 };
 
-inline constexpr Release kOldestRelease{34};
+inline constexpr Release kOldestRelease{31};
 inline constexpr Release kDefaultRelease{36};  // the newest whose conformance suite has run
 inline constexpr Release kNewestRelease{37};
 
 // The current release: kDefaultRelease until another one is selected.
 Release release();
+
+// The releases that have a rule. A rule that not all have, and that no feature gate switches,
+// declares them beside its code or in its row of a table.
+struct Releases {
+  Release first = kOldestRelease;
+  Release last = kNewestRelease;
+
+  static constexpr Releases since(int minor) { return {.first = {minor}}; }
+  static constexpr Releases until(int minor) { return {.last = {minor}}; }  // inclusive
+
+  constexpr bool contains(Release one) const { return first <= one && one <= last; }
+  bool in_effect() const { return contains(release()); }
+};
 
 // "vMAJOR.MINOR.0+skiff": the semantic version that clients parse.
 inline std::string git_version() { return "v" + release().text() + ".0+skiff"; }

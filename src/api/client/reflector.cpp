@@ -1,6 +1,7 @@
 // The list-and-watch loop (upstream: Reflector).
 #include "skiff/api/client/reflector.hpp"
 
+#include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/stale_caches.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -187,6 +188,12 @@ Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchS
       // Backs off in case every watch fails immediately.
       co_await env.clock->sleep_for(r.backoff.next(*env.random));
       continue;
+    }
+    if (listed.error().code == Code::not_found &&
+        api::is_of_other_release(r.ref.group, r.ref.version, r.ref.resource)) {
+      sink->list_begin();
+      sink->list_end(0);
+      for (;;) co_await env.clock->sleep_for(24h);  // only a restart changes the release
     }
     record_failure(&r, listed.error());
     sink->list_failed(listed.error());

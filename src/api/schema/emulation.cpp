@@ -180,6 +180,16 @@ bool has_resource(Release release, const Resource& resource) {
   });
 }
 
+bool is_of_other_release(std::string_view group, std::string_view version,
+                         std::string_view plural) {
+  const auto has_it = [&](const tables::ReleaseTables& one) {
+    return std::ranges::any_of(one.resources, [&](const Resource& r) {
+      return r.is(group, plural) && r.version == version;
+    });
+  };
+  return !has_it(tables::of(release())) && std::ranges::any_of(tables::releases, has_it);
+}
+
 struct UnsupportedFields::State {
   DisabledFields fields;
 };

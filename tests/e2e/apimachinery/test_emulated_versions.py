@@ -334,7 +334,7 @@ def test_gates_can_be_switched(start, minor):
 @pytest.mark.parametrize(
     "flags, message",
     [
-        ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
+        ("--emulated-version 1.30", "expected a Kubernetes version from 1.31 to 1.37"),
         ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
         ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
     ],

@@ -2,6 +2,7 @@
 // allocates the addresses when the Service is written.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -42,6 +43,7 @@ class IpAddressController final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_ip_address_controller(Context context, const Options&) {
+  if (!api::feature_enabled("MultiCIDRServiceAllocator")) return nullptr;
   return std::make_unique<IpAddressController>(context);
 }
 

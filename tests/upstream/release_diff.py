@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""Records what a kube-apiserver serves and how it answers mutated writes, and compares skiff's emulation with that.
+
+`record` starts the kube-apiserver and etcd of a directory, and sends the writes of write_diff.py. `replay` needs neither
+program: it starts build/skiff as the recorded release. Both run in a network namespace of their own. The exit status
+of `replay` is 1 if anything differs. See docs/internals/upstream.md.
+"""
+import argparse
+import gzip
+import json
+import pathlib
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
+import api_diff
+import sandbox
+import upstream
+import write_diff
+from nodes import API_ONLY, Server
+
+SERVICE_RANGE = "10.43.0.0/16"
+ADMISSION = "--disable-admission-plugins=ServiceAccount"
+SETTLING_SECONDS = 0.1  # until skiff has seen a webhook, policy or quota that acts on later requests
+
+
+class Echo:
+    """In place of a second server: repeats the last answer of the first, and keeps it."""
+
+    def __init__(self, server):
+        self.get, self.last, request = server.get, None, server.request
+
+        def remember(*arguments):
+            self.last = request(*arguments)
+            return self.last
+
+        server.request = remember
+
+    def request(self, *_):
+        return self.last
+
+
+def description_of(server):
+    get = lambda path: server.request("GET", path).body
+    return {
+        "version": get("/version"),
+        "openapi": get("/openapi/v2"),
+        "discovery": api_diff.discovery_of(get),
+        "roles": api_diff.roles_of(get),
+    }
+
+
+def record(args):
+    flags = f"--service-cluster-ip-range={SERVICE_RANGE}", "--allow-privileged", ADMISSION
+    upstream.start(args.upstream, *flags, seconds=args.startup_seconds)
+    kubeconfig = sandbox.directory() / "kubeconfig"
+    kubeconfig.write_text(json.dumps(upstream.KUBECONFIG))
+    server = write_diff.Server(kubeconfig)
+    echo, total = Echo(server), 0
+    with gzip.open(args.file, "wt", compresslevel=1) as file:
+        print(json.dumps(description_of(server)), file=file, flush=True)
+        for round_cases in write_diff.rounds((server, echo), write_diff.manifests(args.folders), args.seed):
+            cases = [{**case, "answer": echo.last} for case in round_cases]
+            print(json.dumps(cases), file=file, flush=True)
+            if (total := total + len(cases)) >= args.count:
+                return 0
+    return f"kube-apiserver stopped answering after {total} writes"
+
+
+def replay_round(server, cases):
+    """Yields the cases with their differences, by the rules of write_diff.one_round()."""
+    known, first = set(), cases[0]
+    for case in cases:
+        theirs = write_diff.Answer(*case["answer"])
+        ours = server.request(case["method"], case["url"], case["body"], write_diff.MEDIA.get(case["verb"], "json"))
+        found = [d for d in write_diff.compare(theirs, ours, case["path"]) if d[:2] not in known]
+        if not case["path"]:
+            known.update(d[:2] for d in found)
+        yield (result := {**case, "codes": [theirs.code, ours.code], "differences": found, "ours": ours})
+        if not case["path"] and ours.code != 201 or case["path"] and write_diff.have_parted(result):
+            break
+    write_diff.remove(server, first["url"].partition("?")[0] + "/" + first["body"]["metadata"]["name"])
+    time.sleep(SETTLING_SECONDS if write_diff.LINGERS.search(first["kind"]) else 0)
+
+
+def compare_descriptions(theirs, ours):
+    """Returns the number of differences."""
+    names = lambda description: {(one["groupVersion"],): True for one in description["discovery"]}
+    parts = {
+        "Operations": lambda description: api_diff.operations(description["openapi"]),
+        "Fields": lambda description: api_diff.fields(description["openapi"]),
+        "API versions": names,
+        "Discovery": lambda description: api_diff.resources(description["discovery"]),
+        "Default roles": lambda description: api_diff.grants(description["roles"]),
+    }
+    return sum(api_diff.report(title, read(theirs), read(ours)) for title, read in parts.items())
+
+
+def replay(args):
+    with gzip.open(args.file, "rt") as file:
+        recorded = json.loads(next(file))
+        release = "1." + recorded["version"]["minor"]
+        skiff = Server(*API_ONLY, "--disable=local-storage,metrics-server", "--datastore=memory", ADMISSION)
+        skiff.start(f"--emulated-version={release}", f"--service-cidr={SERVICE_RANGE}")
+        server, report = write_diff.Server(skiff.kubeconfig), write_diff.Report(args.log and args.log.open("w"))
+        differences = compare_descriptions(recorded, description_of(server))
+        server.request("POST", "/api/v1/namespaces", write_diff.NAMESPACE)
+        for line in file:
+            for case in replay_round(server, json.loads(line)):
+                report.add(case)
+    return report.print() or int(differences > 0)
+
+
+def main():
+    absolute = lambda text: pathlib.Path(text).resolve()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    commands = parser.add_subparsers(required=True)
+    recording, replaying = commands.add_parser("record"), commands.add_parser("replay")
+    for command, run in (recording, record), (replaying, replay):
+        command.add_argument("file", type=absolute, help="the recording")
+        command.set_defaults(run=run)
+    recording.add_argument("upstream", type=absolute, help="the directory of kube-apiserver and etcd")
+    recording.add_argument("seed", type=int)
+    recording.add_argument("count", type=int, help="the number of writes")
+    recording.add_argument("folders", type=absolute, nargs="+", help="are searched for manifests")
+    recording.add_argument("--startup-seconds", type=int, default=120, help="how long kube-apiserver may take to start")
+    replaying.add_argument("--log", type=absolute, help="a file for one JSON line for each write")
+    args = parser.parse_args()
+    sandbox.enter()
+    with sandbox.script():
+        return args.run(args)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
