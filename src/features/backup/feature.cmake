@@ -1,1 +1,1 @@
-skiff_module(features/backup COLD MODULES server LIBS skiff::archive skiff::expat)
+skiff_module(features/backup COLD MODULES server LIBS skiff::archive skiff::expat skiff::xxhash)

@@ -10,6 +10,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <memory>
 
@@ -73,10 +74,33 @@ Result<void> read_xattrs(int fd, TreeEntry& entry) {
     if (name.empty() || (name.starts_with("security.") && name != "security.capability")) continue;
     std::string value(XATTR_SIZE_MAX, '\0');
     const ssize_t got = ::fgetxattr(fd, std::string(name).c_str(), value.data(), value.size());
+    if (got < 0 && errno == ENODATA) continue;
     if (got < 0) return read_error(entry.path);
     entry.xattrs[std::string(name)] = value.substr(0, static_cast<std::size_t>(got));
   }
   return {};
+}
+
+TreeEntry entry_from_status(std::string path, const struct statx& s) {
+  TreeEntry entry;
+  entry.path = std::move(path);
+  entry.mode = s.stx_mode;
+  entry.uid = s.stx_uid;
+  entry.gid = s.stx_gid;
+  entry.modified = {s.stx_mtime.tv_sec, static_cast<long>(s.stx_mtime.tv_nsec)};
+  entry.size = S_ISREG(entry.mode) ? static_cast<off_t>(s.stx_size) : 0;
+  entry.device = makedev(s.stx_rdev_major, s.stx_rdev_minor);
+  return entry;
+}
+
+// Opens the regular file or directory that `found` is a handle of. Its name may by now be that of a
+// device, which must not be opened.
+UniqueFd reopen_entry(int found, mode_t mode, int parent, const std::string& name) {
+  if (S_ISDIR(mode)) return open_directory_at(found, ".");
+  constexpr int kFlags = O_RDONLY | O_NONBLOCK | O_CLOEXEC;
+  UniqueFd fd(::open(fmt::format("/proc/thread-self/fd/{}", found).c_str(), kFlags));
+  if (!fd && errno == ENOENT) fd.reset(::openat(parent, name.c_str(), kFlags | O_NOFOLLOW));
+  return fd;
 }
 
 class TreeReader {
@@ -110,28 +134,22 @@ class TreeReader {
         if (is_plain_name(found->d_name)) names.emplace_back(found->d_name);
       }
     }
+    std::ranges::sort(names);
     for (const std::string& name : names) SKIFF_CHECK(read_entry(fd, name, prefix + name, depth));
     return {};
   }
 
   Result<void> read_entry(int parent, const std::string& name, const std::string& path,
                           std::size_t depth) {
+    UniqueFd found(::openat(parent, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct statx s {};
-    if (::statx(parent, name.c_str(), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, STATX_BASIC_STATS,
-                &s) != 0) {
+    if (!found || ::statx(found.get(), "", AT_EMPTY_PATH, STATX_BASIC_STATS, &s) != 0) {
       return errno == ENOENT ? Result<void>() : read_error(path);  // a temporary file is gone
     }
     if (S_ISSOCK(s.stx_mode)) return {};
-    TreeEntry entry;
-    entry.path = path;
-    entry.mode = s.stx_mode;
-    entry.uid = s.stx_uid;
-    entry.gid = s.stx_gid;
-    entry.modified = {s.stx_mtime.tv_sec, static_cast<long>(s.stx_mtime.tv_nsec)};
-    entry.size = S_ISREG(entry.mode) ? static_cast<off_t>(s.stx_size) : 0;
-    entry.device = makedev(s.stx_rdev_major, s.stx_rdev_minor);
+    TreeEntry entry = entry_from_status(path, s);
     if (S_ISLNK(entry.mode)) {
-      const int r = sys::real_system().read_link(parent, name.c_str(), entry.link_target);
+      const int r = sys::real_system().read_link(found.get(), "", entry.link_target);
       if (r < 0) return errno_error(-r, "failed to read " + path);
     }
     SKIFF_TRY(const Transfer transfer, filter_(entry));
@@ -151,9 +169,9 @@ class TreeReader {
     if (!entry.hard_link_target.empty() || (!S_ISREG(entry.mode) && !S_ISDIR(entry.mode))) {
       return visit_(entry, -1);
     }
-    const UniqueFd fd(
-        ::openat(parent, name.c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
-    if (!fd) return read_error(path);
+    const UniqueFd fd = reopen_entry(found.get(), entry.mode, parent, name);
+    if (!fd) return errno == ENOENT && S_ISDIR(entry.mode) ? Result<void>() : read_error(path);
+    found.reset();
     SKIFF_CHECK(read_xattrs(fd.get(), entry));
     SKIFF_CHECK(visit_(entry, fd.get()));
     return S_ISDIR(entry.mode) ? read_directory(fd.get(), path + "/", depth + 1) : Result<void>();
@@ -209,15 +227,10 @@ Result<void> TreeWriter::leave_directory() {
 }
 
 Result<void> TreeWriter::add_hard_link(const TreeEntry& entry, const std::string& name) {
-  const std::vector<std::string_view> parts = split(entry.hard_link_target, '/');
   const Error refused = invalid("failed to create " + entry.path + ": it is a hard link to " +
                                 entry.hard_link_target + ", which is not an earlier file");
-  if (!std::ranges::all_of(parts, is_plain_name)) return refused;
-  UniqueFd directory = open_directory_at(open_.front().fd.get(), ".");
-  for (std::size_t i = 0; i + 1 < parts.size(); ++i) {
-    directory = open_directory_at(directory.get(), std::string(parts[i]));
-  }
-  const std::string target(parts.back());
+  const UniqueFd directory = open_parent_below(open_.front().fd.get(), entry.hard_link_target);
+  const std::string target = entry.hard_link_target.substr(entry.hard_link_target.rfind('/') + 1);
   struct stat status {};
   if (::fstatat(directory.get(), target.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0 ||
       !S_ISREG(status.st_mode)) {
@@ -262,9 +275,40 @@ Result<bool> TreeWriter::add_shared(const std::string& path, int directory,
   return create_error(path);
 }
 
+Result<void> TreeWriter::add_moved(const TreeEntry& entry, int directory, const std::string& name,
+                                   const std::function<Result<void>(int fd)>& change) {
+  SKIFF_TRY(const std::string own_name, enter_parent(entry.path));
+  const int parent = open_.back().fd.get();
+  if (struct stat status{}; ::fstatat(parent, own_name.c_str(), &status, AT_SYMLINK_NOFOLLOW) == 0)
+    return errno_error(EEXIST, "failed to create " + entry.path);
+  const UniqueFd fd(::openat(directory, name.c_str(), O_WRONLY | O_NOFOLLOW | O_CLOEXEC));
+  if (!fd || ::renameat(directory, name.c_str(), parent, own_name.c_str()) != 0)
+    return create_error(entry.path);
+  SKIFF_CHECK(change(fd.get()));
+  return set_metadata(parent, own_name, fd.get(), entry);
+}
+
 Result<void> TreeWriter::finish() {
   while (open_.size() > 1) SKIFF_CHECK(leave_directory());
   return {};
+}
+
+UniqueFd open_parent_below(int root, std::string_view path) {
+  const std::vector<std::string_view> parts = split(path, '/');
+  if (!std::ranges::all_of(parts, is_plain_name)) return {};
+  UniqueFd directory = open_directory_at(root, ".");
+  for (std::size_t i = 0; i + 1 < parts.size(); ++i) {
+    directory = open_directory_at(directory.get(), std::string(parts[i]));
+  }
+  return directory;
+}
+
+Result<TreeEntry> describe_directory(int fd, std::string path) {
+  struct statx s {};
+  if (::statx(fd, "", AT_EMPTY_PATH, STATX_BASIC_STATS, &s) != 0) return read_error(path);
+  TreeEntry entry = entry_from_status(std::move(path), s);
+  SKIFF_CHECK(read_xattrs(fd, entry));
+  return entry;
 }
 
 Result<void> walk_tree(const std::string& root, const TreeFilter& filter,

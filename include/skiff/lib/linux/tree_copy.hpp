@@ -46,6 +46,9 @@ class TreeWriter {
   Result<void> add(const TreeEntry& entry, const std::function<Result<void>(int fd)>& fill);
   // Creates `path` as a hard link to `name` in `directory`. Returns false if that is impossible.
   Result<bool> add_shared(const std::string& path, int directory, const std::string& name);
+  // Like add(), but moves in the regular file `name` of `directory`, which `change` may alter.
+  Result<void> add_moved(const TreeEntry& entry, int directory, const std::string& name,
+                         const std::function<Result<void>(int fd)>& change);
   // Sets the metadata of the directories that are still open.
   Result<void> finish();
 
@@ -62,8 +65,15 @@ class TreeWriter {
   std::vector<OpenDirectory> open_;  // the root first
 };
 
-// Calls `visit` depth-first for the entries that `filter` does not skip. `fd` is open for a regular
-// file that is no hard link, and for a directory. Sockets are skipped. A mount point is an error.
+// Opens the directory that holds the relative `path` below `root`. Empty if there is none.
+UniqueFd open_parent_below(int root, std::string_view path);
+
+// The metadata of an open directory.
+Result<TreeEntry> describe_directory(int fd, std::string path);
+
+// Calls `visit` depth-first and in the order of their names for the entries that `filter` does not
+// skip. `fd` is open for a regular file that is no hard link, and for a directory. Sockets are
+// skipped, as are entries that are removed meanwhile. A mount point is an error.
 using TreeVisitor = std::function<Result<void>(const TreeEntry& entry, int fd)>;
 Result<void> walk_tree(const std::string& root, const TreeFilter& filter, const TreeVisitor& visit);
 

@@ -8,7 +8,7 @@
 #include "cluster/image_cache.hpp"
 #include "saves/layout.hpp"
 #include "saves/saved_cluster.hpp"
-#include "saves/tree_archive.hpp"
+#include "skiff/features/backup/tree_archive.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -45,7 +45,8 @@ Result<void> export_cache(const runtime::ImageCache& cache, const std::string& p
     return is_cache_content(entry.path) ? sys::Transfer::copy : sys::Transfer::skip;
   };
   formats::kImageCacheExport.mark_directory(export_version_directory(cache.root()));
-  SKIFF_CHECK(run_as_cluster_root([&] { return write_archive(cache.root(), content, file.fd()); }));
+  SKIFF_CHECK(
+      run_as_cluster_root([&] { return backup::write_archive(cache.root(), content, file.fd()); }));
   SKIFF_CHECK(file.sync());
   SKIFF_CHECK(file.commit());
   print_out("Wrote {}, with the layers of private images too.\n", path);
@@ -70,7 +71,7 @@ Result<void> import_cache(const runtime::ImageCache& cache, const std::string& p
   };
   const auto extract = [&]() -> Result<void> {
     const ScopeExit remove([&] { (void)sys::remove_tree(staged); });
-    SKIFF_CHECK(extract_archive(file.get(), staged, admit));
+    SKIFF_CHECK(backup::extract_archive(file.get(), staged, admit, layer_part));
     SKIFF_CHECK(formats::kImageCacheExport.check_directory(export_version_directory(staged)));
     if (::syncfs(hold.get()) != 0) return errno_error(errno, "failed to write " + staged);
     return cache.merge(staged);

@@ -123,11 +123,10 @@ Result<void> check_portable(const sys::TreeEntry& entry, const std::string& dire
   return invalid(entry.path + " is a link or special file where nodes write their own files");
 }
 
-std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry,
-                                                    runtime::MarkerConverter& converter) {
-  if (!is_covered(kLayers, entry.path)) return {entry};
+std::optional<runtime::MarkerConverter::Part> layer_part(const std::string& path) {
+  if (!is_covered(kLayers, path)) return std::nullopt;
   using enum runtime::MarkerConverter::Part;
-  return converter.convert(entry, matches_exactly(kLayers, entry.path) ? root : content);
+  return matches_exactly(kLayers, path) ? root : content;
 }
 
 bool adapt_xattrs(sys::TreeEntry& entry, bool rootless) {

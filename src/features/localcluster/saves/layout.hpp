@@ -2,6 +2,7 @@
 // machine may contain. Paths are relative to the directory of a cluster or of a save. No I/O.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -30,9 +31,8 @@ bool is_node_system_file(std::string_view path);
 // of the cluster's directory, which is `directory` on the nodes ("": not known yet).
 Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory);
 
-// What stands for `entry` on a file system that overlayfs cannot use.
-std::vector<sys::TreeEntry> adapt_without_overlayfs(const sys::TreeEntry& entry,
-                                                    runtime::MarkerConverter& converter);
+// Which part of an image layer `path` is, if any.
+std::optional<runtime::MarkerConverter::Part> layer_part(const std::string& path);
 
 // Gives the overlayfs attributes of image layers the prefix that the importing user's nodes read.
 // Returns false if it had to remove other attributes that need root.

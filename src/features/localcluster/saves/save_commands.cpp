@@ -17,10 +17,10 @@
 #include "saves/layout.hpp"
 #include "saves/saved_cluster.hpp"
 #include "saves/saved_objects.hpp"
-#include "saves/tree_archive.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/discovery.hpp"
+#include "skiff/features/backup/tree_archive.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -206,7 +206,8 @@ Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
     return true;
   };
   const std::string saved = staging.file(kStagedSave);
-  SKIFF_CHECK(run_as_cluster_root([&] { return extract_archive(file.get(), saved, admit); }));
+  SKIFF_CHECK(run_as_cluster_root(
+      [&] { return backup::extract_archive(file.get(), saved, admit, layer_part); }));
   return SavedCluster::read(saved);
 }
 
@@ -432,8 +433,8 @@ Result<int> export_cluster(const SaveArguments& a) {
     SKIFF_CHECK(check_portable(entry, ""));
     return sys::Transfer::copy;
   };
-  SKIFF_CHECK(
-      run_as_cluster_root([&] { return write_archive(saved.directory, portable, file.fd()); }));
+  SKIFF_CHECK(run_as_cluster_root(
+      [&] { return backup::write_archive(saved.directory, portable, file.fd()); }));
   SKIFF_CHECK(file.sync());
   SKIFF_CHECK(file.commit());
   report_omitted(copy);
