@@ -267,8 +267,10 @@ Revision MvccStore::newest_pending(const Op& transaction) const {
   return revision;
 }
 
+// Moves only out of a put, and only what restore() can give back.
 ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   const bool erase = op.type == Op::Type::erase;
+  const auto take = [erase](auto& part) { return erase ? auto(part) : std::move(part); };
   auto item = std::make_shared<Item>();
   if (op.key.starts_with(kForkRecords)) {
     const auto fork = parse_integer<Revision>(std::string_view(op.key).substr(kForkRecords.size()));
@@ -276,17 +278,17 @@ ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   }
   item->modified = ++last_assigned_;
   item->created = before != nullptr ? before->created : item->modified;
-  item->key = std::move(op.key);
+  item->key = take(op.key);
   if (erase && op.value.empty()) {
     pager_.use(*before);
     item->value = before->value;
   } else {
-    item->value = insert_revision(std::move(op.value), op.revision_slot, item->modified);
+    item->value = insert_revision(take(op.value), op.revision_slot, item->modified);
   }
   if (erase && op.attributes.empty()) {
     item->attributes = before->attributes;
   } else {
-    item->attributes = std::move(op.attributes);
+    item->attributes = take(op.attributes);
   }
   batch.bytes += item->value.size() + item->key.size();
   Record record;
@@ -295,7 +297,7 @@ ItemPtr MvccStore::add_record(Op&& op, const Item* before, Batch& batch) {
   record.erase = erase;
   record.is_volatile = op.is_volatile;
   record.time = env_.clock->wall();
-  record.author = std::move(op.author);
+  record.author = op.author;
   batch.records->push_back(std::move(record));
   pending_.erase(item->key);  // its node holds a view of the older item's key
   pending_.emplace(item->key, Slot{item, erase});
@@ -310,8 +312,9 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
 }
 
 bool MvccStore::has_too_many_waiting_bytes() const {
-  return waiting_bytes_ > 0 &&
-         waiting_bytes_ > std::min(options_.max_waiting_bytes, memory_share(Use::waiting_commits));
+  const std::size_t bytes = waiting_bytes_ + passed_bytes_;
+  return bytes > 0 &&
+         bytes > std::min(options_.max_waiting_bytes, memory_share(Use::waiting_commits));
 }
 
 std::optional<Error> MvccStore::write_rejection() const {
@@ -338,6 +341,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops
   results.reserve(ops.size());
   std::optional<Error> rejection = write_rejection();
   while (!rejection && !can_accept_writes()) {
+    if (can_pass_stall(ops)) co_return pass_stall(std::move(ops));
     co_await accept_signal_.wait();
     rejection = write_rejection();
   }
@@ -378,7 +382,11 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit_locally(std::vector<Op> ops
     writing_ = true;
     tasks_.spawn("store writer", write_batches());
   }
-  while (!batch->done) co_await batch->finished.wait();
+  co_await wait_for_outcome(batch, &ops);
+  if (batch->withdrawn) {
+    restore(ops, results);
+    co_return co_await commit_locally(std::move(ops));
+  }
   if (batch->error) {
     for (auto& result : results) {
       if (result || conflicting_revision != 0 || log_->may_lag()) result = *batch->error;
@@ -392,11 +400,14 @@ Task<void> MvccStore::write_batches() {
   while (next_batch_ && !next_batch_->records->empty()) {
     const std::shared_ptr<Batch> batch = std::exchange(next_batch_, nullptr);
     in_flight_ = batch;
+    batch->appended_at = env_.clock->now();
     metrics_.appends.add();
     const auto outcome = co_await log_->append(batch->records);
     in_flight_.reset();
+    passed_bytes_ = 0;
     if (outcome) {
       append_error_.reset();
+      last_append_time_ = env_.clock->now() - batch->appended_at;
       publish(*batch->records);  // even if it was abandoned: the outcome is now known
       if (!batch->done) finish(*batch, std::nullopt);
     } else if (!batch->done) {

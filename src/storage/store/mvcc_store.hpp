@@ -18,6 +18,7 @@
 #include "skiff/storage/store/store.hpp"
 #include "skiff/storage/store/streamed_state.hpp"
 #include "skiff/storage/store/transaction.hpp"
+#include "stallable_log.hpp"
 #include "watch_dispatcher.hpp"
 
 namespace skiff::store {
@@ -44,8 +45,9 @@ struct StoreMetrics {
 // the Op, so clearing `pending_` rolls back a failed append. Records committed by other servers
 // arrive through deliver(), which publishes them directly.
 //
-// mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp the support for shared logs, and
-// mvcc_store_history.cpp the window, historical reads and compaction.
+// mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp the support for shared logs,
+// mvcc_store_stall.cpp that for a stalled disk, and mvcc_store_history.cpp the window, historical
+// reads and compaction.
 class MvccStore final : public Store {
  public:
   MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options);
@@ -89,10 +91,7 @@ class MvccStore final : public Store {
   Result<Page> range(const Range& range, std::size_t limit, Revision at,
                      Detail detail) const override;
   Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
-  std::optional<Error> append_error() const override {
-    check_owner(env_.executor);
-    return append_error_;
-  }
+  std::optional<Error> append_error() const override;
   Result<std::unique_ptr<Watch>> watch(WatchOptions options) override;
   Task<Result<void>> compact(Revision revision) override;
   Task<Result<void>> erase_history(Erasures erasures, FileRewrite rewrite);
@@ -139,7 +138,9 @@ class MvccStore final : public Store {
         : records(std::make_shared<std::vector<Record>>()), finished(std::move(executor)) {}
     std::shared_ptr<std::vector<Record>> records;
     std::size_t bytes = 0;
+    TimePoint appended_at{};
     bool done = false;
+    bool withdrawn = false;  // done without an outcome: its Ops are committed again
     std::optional<Error> error;
     Signal finished;
   };
@@ -165,6 +166,14 @@ class MvccStore final : public Store {
   void fail(Batch& batch, const Error& error);
   void finish(Batch& batch, std::optional<Error> error);
   void update_metrics();
+
+  // A stalled disk.
+  Task<void> wait_for_outcome(std::shared_ptr<Batch> batch, const std::vector<Op>* ops);
+  static Task<void> wait_until_done(std::shared_ptr<Batch> batch);
+  Task<void> withdraw_when_stalled();
+  static void restore(std::vector<Op>& ops, const std::vector<Result<ItemPtr>>& results);
+  bool can_pass_stall(const std::vector<Op>& ops) const;
+  std::vector<Result<ItemPtr>> pass_stall(std::vector<Op> ops);
 
   // Shared log support.
   void deliver(Records records);
@@ -206,6 +215,7 @@ class MvccStore final : public Store {
   Env env_;
   Listener listener_{*this};  // before the log, which it outlives
   std::unique_ptr<Log> log_;
+  StallableLog* stallable_log_ = dynamic_cast<StallableLog*>(log_.get());  // may be null
   StoreOptions options_;
   metrics::Registry own_metrics_;
   StoreMetrics metrics_;
@@ -231,6 +241,8 @@ class MvccStore final : public Store {
   std::shared_ptr<Batch> next_batch_;
   std::shared_ptr<Batch> in_flight_;  // if already done, it was abandoned before the log responded
   std::size_t waiting_bytes_ = 0;
+  std::size_t passed_bytes_ = 0;  // of the volatile writes that have passed `in_flight_`
+  Duration last_append_time_{};
   bool writing_ = false;
   bool trimming_ = false;
   bool opened_ = false;

@@ -172,6 +172,7 @@ int on_truncate(sqlite3_file* f, sqlite3_int64 size) {
 }
 int on_sync(sqlite3_file* f, int flags) {
   DiskState& disk = *metered(f)->disk;
+  disk.stall_syncs.wait(true);
   if (const int code = disk.fail_syncs; code != SQLITE_OK) {
     disk.sync_failed = true;
     return code;

@@ -30,6 +30,7 @@ struct DiskState {
   std::atomic<int> fail_writes{SQLITE_OK};
   std::atomic<int> fail_syncs{SQLITE_OK};
   std::atomic<int> fail_locks{SQLITE_OK};
+  std::atomic<bool> stall_syncs{false};  // syncs wait until this is reset and notified
   std::function<Result<void>()> between_repair_steps;  // may be empty; an error ends the repair
   metrics::Counter* bytes_counter = nullptr;
   metrics::Counter* sync_counter = nullptr;

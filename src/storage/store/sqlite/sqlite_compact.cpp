@@ -8,9 +8,12 @@
 namespace skiff::store {
 namespace {
 
+constexpr int kCheckpointPages = 400;  // WAL size at which a checkpoint starts
 // Compaction starts once this much has been appended, since each round rewrites pages.
 constexpr std::size_t kRoundRows = 512;
 constexpr std::size_t kRoundBytes = 4U << 20U;
+// A smaller round is worth it ahead of a checkpoint.
+constexpr std::size_t kEarlyRoundRows = 64;
 // A step moves this many records, or twice what the last append wrote: compaction then keeps up
 // with any load, at a cost proportional to the appends.
 constexpr std::size_t kStepRows = 48;
@@ -53,7 +56,20 @@ HistoryFloors SqliteFile::floors() const {
 
 bool SqliteFile::truncation_due() const noexcept { return vacuumed_pages_ >= kTruncatePages; }
 
+// The new blocks take the pages of the rows that they replace, so those rows are never
+// checkpointed.
+bool SqliteFile::compacts_before_checkpoint() const noexcept {
+  return wal_pages_ >= kCheckpointPages && wal_pages_ < 2 * kCheckpointPages && tail_supersedes_ &&
+         tail_rows_ >= kEarlyRoundRows;
+}
+
+bool SqliteFile::checkpoint_due() const noexcept {
+  return truncation_due() ||
+         (wal_pages_ >= kCheckpointPages && (!compacts_before_checkpoint() || compaction_failed_));
+}
+
 bool SqliteFile::compaction_due(WallTime now) const noexcept {
+  if (compacts_before_checkpoint()) return true;
   if ((compacting_ && !truncation_due()) || tail_rows_ >= kRoundRows || tail_bytes_ >= kRoundBytes)
     return true;
   if (compaction_target_ > floors_.common() && metadata_.history_bytes >= kDropThreshold)
@@ -188,6 +204,8 @@ int SqliteFile::vacuum(RemainingWork& remaining) {
 }
 
 Result<SqliteFile::RemainingWork> SqliteFile::compact_step(WallTime now) {
+  compaction_failed_ = true;  // until its transaction commits
+  SKIFF_CHECK(remove_withdrawn());
   // Losing this to a power cut costs nothing, so it need not wait for the disk.
   set_synchronous(false);
   const auto limit =
@@ -221,6 +239,7 @@ Result<SqliteFile::RemainingWork> SqliteFile::compact_step(WallTime now) {
     sharing_.reset();
     return done.error();
   }
+  compaction_failed_ = false;
   metadata_ = metadata;
   floors_ = std::move(change.floors);
   history_losers_.merge(change.losers);

@@ -96,6 +96,12 @@ std::vector<ItemPtr> SqliteFile::take_flush(std::size_t limit) {
   return taken;
 }
 
+SqliteFile::BufferChanges SqliteFile::removal_of(const std::vector<ItemPtr>& flush) {
+  BufferChanges changes;
+  for (const ItemPtr& item : flush) changes[item->key] = std::nullopt;
+  return changes;
+}
+
 void SqliteFile::apply(BufferChanges changes) {
   for (auto& [key, buffered] : changes) {
     buffered_.erase(key);  // its node holds a view of the older item's key
@@ -172,66 +178,75 @@ int SqliteFile::write_buffered(const BufferedRecord& buffered) {
   return insert(buffered.record, inherited);
 }
 
-int SqliteFile::write_all(const std::vector<Row>& rows, const std::vector<ItemPtr>& flush,
-                          BufferChanges& changes) {
+int SqliteFile::write_all(const std::vector<ItemPtr>& flush, const std::vector<Row>& rows) {
+  for (const ItemPtr& item : flush) {
+    const auto buffered = buffered_.find(item->key);
+    if (buffered == buffered_.end()) continue;  // superseded on disk, or created and deleted
+    if (const int code = write_buffered(buffered->second); code != SQLITE_OK) return code;
+  }
   for (const Row& row : rows) {
     if (const int code = insert(*row.record, row.previous); code != SQLITE_OK) return code;
-  }
-  for (const ItemPtr& item : flush) {
-    const BufferedRecord* buffered = find_buffered(changes, item->key);
-    if (buffered == nullptr) continue;  // superseded on disk, or created and deleted
-    if (const int code = write_buffered(*buffered); code != SQLITE_OK) return code;
-    changes[item->key] = std::nullopt;
   }
   return SQLITE_OK;
 }
 
-Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) {
+// `reserve` is the new reserved revision, or 0.
+Result<void> SqliteFile::write_append(const std::vector<ItemPtr>& flush,
+                                      const std::vector<Row>& rows, Revision reserve) {
+  SKIFF_CHECK(remove_withdrawn());
+  SKIFF_CHECK(mark_open());
+  // The user may discard a root key as soon as this record no longer needs it.
+  const auto has_keys = [](const Row& row) { return row.record->item->key == kDataKeysKey; };
+  if (!syncs_every_commit() && std::ranges::any_of(rows, has_keys)) set_synchronous(true);
+  Metadata metadata = metadata_;
+  if (reserve != 0) {
+    metadata.reserved_revision = reserve;
+    metadata.clean = false;
+  }
+  SKIFF_CHECK(transaction([&] {
+    const int code = write_all(flush, rows);
+    return code == SQLITE_OK && reserve != 0 ? write_metadata(metadata) : code;
+  }));
+  metadata_ = metadata;
+  if (syncs_every_commit() && !rows.empty())
+    durable_revision_.write(rows.back().record->item->modified);
+  return {};
+}
+
+Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush, AppendFate* fate) {
   SKIFF_CHECK(check_writable());
-  BufferChanges changes;
+  if (flush) queue_flush(FlushScope::due);
+  // The flush comes first, so that it writes no record that may be withdrawn.
+  const std::vector<ItemPtr> due = take_flush(kFlushBatch);
+  BufferChanges changes = removal_of(due);
   std::vector<Row> rows;
   rows.reserve(records.size());
-  Revision newest_volatile = 0;
-  for (const Record& record : records) {
-    plan_write(record, changes, rows);
-    if (record.is_volatile) newest_volatile = record.item->modified;
-  }
-  if (flush) queue_flush(FlushScope::due);
-  const std::vector<ItemPtr> due = take_flush(kFlushBatch);
-  // The revisions of volatile records are not on disk, but must not be reused after a crash.
-  const bool reserve =
-      newest_volatile != 0 && (metadata_.clean || newest_volatile > metadata_.reserved_revision);
+  for (const Record& record : records) plan_write(record, changes, rows);
+  // The revisions of volatile records are not on disk, but must not be reused after a crash. Half
+  // of the reserve is kept for the time when the disk stalls.
+  const Revision newest = records.back().item->modified;
+  const bool reserve = (rows.size() < records.size() || !buffered_.empty()) &&
+                       newest + kReservedRevisions / 2 > reserved_revision();
   last_append_rows_ = rows.size() + due.size();
   if (!rows.empty() || !due.empty() || reserve) {
-    Result<void> written = mark_open();
-    // The user may discard a root key as soon as this record no longer needs it.
-    const auto has_keys = [](const Row& row) { return row.record->item->key == kDataKeysKey; };
-    if (!syncs_every_commit() && std::ranges::any_of(rows, has_keys)) set_synchronous(true);
-    Metadata metadata = metadata_;
-    if (reserve) {
-      metadata.reserved_revision = newest_volatile + kReservedRevisions;
-      metadata.clean = false;
-    }
-    if (written) {
-      written = transaction([&] {
-        const int code = write_all(rows, due, changes);
-        return code == SQLITE_OK && reserve ? write_metadata(metadata) : code;
-      });
-    }
+    const Result<void> written = write_append(due, rows, reserve ? newest + kReservedRevisions : 0);
     if (!written) {
       flush_queue_.insert(flush_queue_.end(), due.begin(), due.end());
-      return written.error();
+      return written;
     }
-    metadata_ = metadata;
-    if (syncs_every_commit() && !rows.empty())
-      durable_revision_.write(rows.back().record->item->modified);
     last_write_ = records.back().time;
   } else if (records.back().time - last_write_ > std::chrono::seconds(5)) {
     sqlite3_db_release_memory(db_);  // an idle server only renews Leases, and needs no page cache
   }
-  last_revision_ = records.back().item->modified;
-  apply(std::move(changes));
-  return {};
+  last_revision_ = newest;
+  if (fate == nullptr || fate->keep()) {
+    apply(std::move(changes));
+    return {};
+  }
+  apply(removal_of(due));
+  for (const Row& row : rows) withdrawn_rows_.push_back(row.record->item->modified);
+  SKIFF_CHECK(remove_withdrawn());
+  return unavailable("the write was withdrawn");
 }
 
 // Marks the main file as in use, so that a copy without its WAL can be detected.
@@ -266,12 +281,12 @@ void SqliteFile::set_synchronous(bool wait) {
 }
 
 Result<void> SqliteFile::flush_all() {
+  SKIFF_CHECK(remove_withdrawn());
   queue_flush(FlushScope::all);
   while (!flush_queue_.empty()) {
-    BufferChanges changes;
     const std::vector<ItemPtr> due = take_flush(kFlushBatch);
-    SKIFF_CHECK(transaction([&] { return write_all({}, due, changes); }));
-    apply(std::move(changes));
+    SKIFF_CHECK(transaction([&] { return write_all(due, {}); }));
+    apply(removal_of(due));
   }
   return {};
 }

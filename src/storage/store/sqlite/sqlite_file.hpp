@@ -17,6 +17,7 @@
 #include "skiff/storage/store/history_erasure.hpp"
 #include "skiff/storage/store/repair.hpp"
 #include "skiff/storage/store/streamed_state.hpp"
+#include "sqlite/append_fate.hpp"
 #include "sqlite/sqlite_base.hpp"
 #include "sqlite/sqlite_reader.hpp"
 #include "sqlite/write_meter.hpp"
@@ -68,8 +69,15 @@ class SqliteFile final : private Connection {
   Result<void> load_keys();
 
   // One transaction, durable on return. With `flush`, volatile records that have waited long enough
-  // begin to be written too.
-  Result<void> append(const std::vector<Record>& records, bool flush);
+  // begin to be written too. If `fate` turns out to be a withdrawal, the append fails, and its rows
+  // are removed: at once, or else before any other change.
+  Result<void> append(const std::vector<Record>& records, bool flush, AppendFate* fate = nullptr);
+  bool has_withdrawn_rows() const noexcept { return !withdrawn_rows_.empty(); }
+  // Appends volatile records up to reserved_revision(), without I/O.
+  void buffer(const std::vector<Record>& records);
+  Revision reserved_revision() const noexcept {
+    return metadata_.clean ? 0 : metadata_.reserved_revision;
+  }
   // Writes buffered records and syncs.
   Result<void> sync();
 
@@ -102,8 +110,7 @@ class SqliteFile final : private Connection {
   Result<void> erase_versions(const Erasures& erasures, FileRewrite rewrite, WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
-  // Returns true once vacuuming has freed enough pages for a checkpoint to truncate the file.
-  bool truncation_due() const noexcept;
+  bool checkpoint_due() const noexcept;
   Result<CheckpointResult> checkpoint();
   // Call when the reader has checkpointed the whole WAL.
   void checkpoint_completed() noexcept { wal_pages_ = vacuumed_pages_ = 0; }
@@ -221,7 +228,9 @@ class SqliteFile final : private Connection {
   enum class FlushScope { due, all };
   void queue_flush(FlushScope scope);
   std::vector<ItemPtr> take_flush(std::size_t limit);
+  static BufferChanges removal_of(const std::vector<ItemPtr>& flush);
   void apply(BufferChanges changes);
+  Result<void> remove_withdrawn();
   Result<void> flush_all();
   Result<void> mark_open();
   Result<void> recover_from_failed_sync();
@@ -231,8 +240,9 @@ class SqliteFile final : private Connection {
   int insert_row(const RawRecord& row);
   int write_buffered(const BufferedRecord& buffered);
   int write_metadata(const Metadata& metadata);
-  int write_all(const std::vector<Row>& rows, const std::vector<ItemPtr>& flush,
-                BufferChanges& changes);
+  int write_all(const std::vector<ItemPtr>& flush, const std::vector<Row>& rows);
+  Result<void> write_append(const std::vector<ItemPtr>& flush, const std::vector<Row>& rows,
+                            Revision reserve);
   Result<void> transaction(const std::function<int()>& body);
 
   int read_tail(std::int64_t limit, std::vector<TailRow>& tail);
@@ -258,6 +268,9 @@ class SqliteFile final : private Connection {
   Result<void> rebuild();
   Result<void> restart_wal();
 
+  bool compacts_before_checkpoint() const noexcept;
+  // Returns true once vacuuming has freed enough pages for a checkpoint to truncate the file.
+  bool truncation_due() const noexcept;
   bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
   bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;
   int vacuum(RemainingWork& remaining);
@@ -286,14 +299,16 @@ class SqliteFile final : private Connection {
   Revision pinned_revision_ = 0;  // 0: none
   bool synchronous_ = true;       // a commit waits for the disk
   bool refuses_writes_ = false;
-  bool compacting_ = false;  // a round of steps is under way
+  bool compaction_failed_ = false;  // as on a full disk, where only a checkpoint makes room
+  bool compacting_ = false;         // a round of steps is under way
   std::optional<WallTime>
       oldest_block_time_;  // when the last version in the oldest block was superseded
   std::unordered_map<std::string_view, BufferedRecord> buffered_;  // by the item's key
   WallTime last_write_{};
-  std::vector<ItemPtr> flush_queue_;  // keys due to be written, if still buffered
-  std::size_t tail_rows_ = 0;         // appended since the last round
-  bool tail_supersedes_ = true;       // the tail may supersede some row
+  std::vector<Revision> withdrawn_rows_;  // ascending
+  std::vector<ItemPtr> flush_queue_;      // keys due to be written, if still buffered
+  std::size_t tail_rows_ = 0;             // appended since the last round
+  bool tail_supersedes_ = true;           // the tail may supersede some row
   std::size_t tail_bytes_ = 0;
   std::size_t last_append_rows_ = 0;  // of the last append
   int wal_pages_ = 0;

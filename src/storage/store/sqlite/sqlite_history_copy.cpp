@@ -62,6 +62,7 @@ Result<void> SqliteFile::copy_blocks(SqliteFile& from, Metadata& metadata) {
 
 Result<void> SqliteFile::fill_with_history(SqliteFile& from, const RepairOptions& repair,
                                            Revision revision, const std::vector<Record>& state) {
+  if (from.has_withdrawn_rows()) return unavailable("it has the rows of a withdrawn write");
   SKIFF_CHECK(mark_open());
   encryptor_ = from.encryptor_;
   Metadata metadata = from.metadata_;

@@ -14,12 +14,12 @@
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
 #include "sqlite/sqlite_state_reader.hpp"
+#include "stallable_log.hpp"
 
 namespace skiff::store {
 namespace {
 
-constexpr int kCheckpointPages = 400;        // WAL size at which a checkpoint starts
-constexpr int kPauseCompactionPages = 4000;  // compaction waits for the checkpoint
+constexpr int kPauseCompactionPages = 4000;  // WAL size at which compaction waits for a checkpoint
 constexpr int kMaxWalPages = 16'000;         // appends wait for it
 constexpr int kFinalPassPages = 64;          // few enough to be checkpointed while appends wait
 constexpr int kMaxPasses = 4;                // checkpoint passes concurrent with writers
@@ -38,7 +38,10 @@ Task<void> stop_when_cancelled(Executor executor, std::stop_source stop) {
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
-class SqliteLog final : public RepairableLog, public ErasableLog, public StreamingLog {
+class SqliteLog final : public RepairableLog,
+                        public ErasableLog,
+                        public StreamingLog,
+                        public StallableLog {
  public:
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk,
             std::optional<RepairOptions> repair)
@@ -113,15 +116,36 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
     const TimePoint now = env_.clock->now();
     const bool flush = now - last_flush_ >= volatile_interval_;
     if (flush) last_flush_ = now;
-    auto job = [this, records = std::move(records), flush, wall = env_.clock->wall()] {
+    const auto call = std::make_shared<AppendCall>();
+    call->records = std::move(records);
+    last_append_ = call;
+    auto job = [this, call, flush, wall = env_.clock->wall()] {
       now_ = wall;
-      auto outcome = file_->append(*records, flush);
+      auto outcome = file_->append(*call->records, flush, &call->fate);
+      call->leaves_withdrawn_rows = file_->has_withdrawn_rows();
+      reserved_revision_ = file_->reserved_revision();
       note_if_damage(outcome);
       // Maintenance is queued after this job, so that it does not delay the append.
       if (outcome) run_maintenance();
       return outcome;
     };
-    co_return co_await writer_thread_.run(std::move(job));
+    Result<void> outcome = co_await writer_thread_.run(std::move(job));
+    (void)call->fate.keep();  // it is too late to withdraw one that has failed, too
+    if (!call->leaves_withdrawn_rows) first_withdrawn_ = 0;
+    co_return outcome;
+  }
+
+  bool withdraw_append() override {
+    const std::shared_ptr<AppendCall> call = last_append_.lock();
+    if (!call || !call->withdraw()) return false;
+    if (first_withdrawn_ == 0) first_withdrawn_ = call->records->front().item->modified;
+    return true;
+  }
+  bool can_buffer(Revision revision) const override {
+    return !repairing_ && revision <= reserved_revision_;
+  }
+  void buffer(Records records) override {
+    writer_thread_.post([this, records = std::move(records)] { file_->buffer(*records); });
   }
 
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
@@ -283,6 +307,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
     if (repair_options_) SKIFF_CHECK(file->open_descriptor());
     SKIFF_TRY(reader_, file->reader());
     file_ = std::move(file);
+    reserved_revision_ = file_->reserved_revision();
     retention_.set(file_->floors());
     file_->before_compaction([this](const HistoryFloors& floors) { retention_.set(floors); });
     update_size_metric();
@@ -373,6 +398,8 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
   using SearchPtr = std::shared_ptr<SqliteReader::Search>;
 
   Task<Result<void>> run_search(SearchPtr search) {
+    if (first_withdrawn_ != 0 && search->until >= first_withdrawn_)
+      co_return unavailable("failed to read the history: the disk does not complete a write");
     for (;;) {
       const auto done =
           co_await reader_thread_.run([this, search] { return reader_->search(*search); });
@@ -444,7 +471,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
   }
 
   void checkpoint_when_due() {
-    if (file_->wal_pages() < kCheckpointPages && !file_->truncation_due()) return;
+    if (!file_->checkpoint_due()) return;
     if (file_->wal_pages() >= kMaxWalPages) {
       finish_checkpoint();
     } else if (!checkpointing_) {
@@ -511,9 +538,11 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
   std::multiset<Revision> reader_revisions_;  // event loop only: revisions being read
   bool repairing_ = false;                    // event loop only
   Signal repair_ended_{env_.executor};        // event loop only
-  std::optional<Repair> repair_at_start_;     // constant after replay()
-  Revision revision_at_start_ = 0;            // constant after open()
-  Repair repair_;                             // the one that is due
+  std::weak_ptr<AppendCall> last_append_;     // event loop only
+  Revision first_withdrawn_ = 0;  // event loop only: the file may have withdrawn rows from here on
+  std::optional<Repair> repair_at_start_;  // constant after replay()
+  Revision revision_at_start_ = 0;         // constant after open()
+  Repair repair_;                          // the one that is due
   std::unique_ptr<WriteMeter> meter_;
   std::unique_ptr<SqliteFile> file_;
   std::unique_ptr<SqliteReader> reader_;  // reader thread only
@@ -525,6 +554,7 @@ class SqliteLog final : public RepairableLog, public ErasableLog, public Streami
   bool error_logged_ = false;
   int passes_ = 0;
   Retention retention_;                            // any thread
+  std::atomic<Revision> reserved_revision_{0};     // any thread
   std::atomic<bool> damaged_{false};               // any thread
   std::atomic<bool> stopping_{false};              // any thread
   std::atomic<bool> reader_checkpointing_{false};  // any thread: running or queued
