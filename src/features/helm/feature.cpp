@@ -36,7 +36,7 @@ HelmSettings helm_settings(const daemon::NodeOptions& options, const std::string
 
 class HelmFeature final : public Feature {
  public:
-  Maturity maturity() const override { return Maturity::experimental; }
+  Maturity maturity() const override { return Maturity::stable; }
 
   Component component() const override { return {.name = "helm"}; }
 
@@ -67,7 +67,7 @@ class HelmFeature final : public Feature {
   }
 
  private:
-  std::string job_image_ = "rancher/klipper-helm:v0.9.8-build20250709";
+  std::string job_image_ = "rancher/klipper-helm:v0.14.3-build20261222";
 };
 
 }  // namespace

@@ -192,8 +192,9 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   if (!job) {
     SKIFF_CO_TRY(const bool has_data, co_await may_hold_data(chart.get()));
     if (has_data && forbid_reinstall(plan)) {
-      event(*chart, "Normal", "ReinstallDisabled",
-            "The release may hold data, so it is not reinstalled if it fails; use helm rollback");
+      event(
+          *chart, "Normal", "ReinstallDisabled",
+          "The release may hold data, so if it fails, the upgrade is retried without a reinstall");
     }
     SKIFF_CO_CHECK(co_await create_job(chart, std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
@@ -295,7 +296,12 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(view_of(*chart)));
   const bool done = api::is_condition_true(*job, "Complete");
   SKIFF_CO_TRY(const bool release_exists, co_await has_release(chart.get()));
-  if (done || (!job && !release_exists)) co_return co_await clean_up(chart);
+  if (!release_exists && (done || !job)) co_return co_await clean_up(chart);
+  if (done) {
+    event(*chart, "Warning", "UninstallFailed",
+          "The release still exists, and the uninstall will be retried; see the log of Job " +
+              chart->ns() + "/" + job->name());
+  }
   if (job) co_return outcome;
   HelmJobPlan plan = plan_uninstall(*chart, settings_);
   const Result<void> created = co_await create_job(chart, std::move(plan), &outcome);

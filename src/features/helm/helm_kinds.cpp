@@ -102,8 +102,8 @@ spec:
                   that of the Job's image."}
               failurePolicy: {type: string, enum: [abort, reinstall, retry],
                   description: "What the Job does with a failed release: reinstall (the default)
-                  uninstalls and installs it unless it may hold data, retry tries again without
-                  uninstalling, and abort leaves it."}
+                  uninstalls and installs it, retry upgrades it again, and abort leaves it. If the
+                  release may hold data, reinstall means retry."}
               serverSide: {type: string, enum: ["true", "false", auto],
                   description: "Whether Helm uses server-side apply. Defaults to auto, which lets
                   Helm choose."}

@@ -124,7 +124,10 @@ void add_environment(api::ListEditor<corev1::EnvVar> env, HelmChart chart, HelmC
   }
   add("FAILURE_POLICY",
       value_or(overrides.failure_policy(), value_or(spec.failure_policy(), "reinstall")));
-  add("SERVER_SIDE", value_or(overrides.server_side(), value_or(spec.server_side(), "auto")));
+  // A server-side apply would conflict with the managers of the objects that it takes over.
+  const std::string server_side =
+      spec.take_ownership() ? "false" : value_or(spec.server_side(), "auto");
+  add("SERVER_SIDE", value_or(overrides.server_side(), server_side));
   add("FORCE_CONFLICTS", bool_text(overrides.has_force_conflicts() ? overrides.force_conflicts()
                                                                    : spec.force_conflicts()));
 }
@@ -420,7 +423,7 @@ bool forbid_reinstall(HelmJobPlan& plan) {
   const auto env = helm_container(plan.job.edit().spec().template_().spec()).env();
   const auto policy = env.find_if(
       [](corev1::EnvVar v) { return v.name() == "FAILURE_POLICY" && v.value() == "reinstall"; });
-  if (policy) policy->set_value("abort");
+  if (policy) policy->set_value("retry");
   return policy.has_value();
 }
 
@@ -469,6 +472,8 @@ HelmJobPlan plan_uninstall(const api::Object& chart, const HelmSettings& setting
   add_proxy(container.env(), settings, nullptr);
   out.dependencies = account_objects(chart);
   out.job = make_job(chart, uninstall_job_name(view_of(chart)), std::move(pod), &out.hash);
+  // The image reports success even if Helm fails. Another Job then follows this one.
+  out.job.edit().spec().set_ttl_seconds_after_finished(120);
   return out;
 }
 

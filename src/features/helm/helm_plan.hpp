@@ -46,7 +46,7 @@ HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
 std::string input_hash(HelmChart chart, HelmChartConfig config, const HelmSecrets& secrets);
 // Whether `job` makes the Job of plan_install() unnecessary.
 bool is_current(api::batchv1::Job job, const HelmJobPlan& plan);
-// Changes the failure policy from reinstall to abort, but not the hash. Returns false if the Job
+// Changes the failure policy from reinstall to retry, but not the hash. Returns false if the Job
 // has another policy.
 bool forbid_reinstall(HelmJobPlan& plan);
 // Returns the uninstall Job of a terminating chart, with its dependencies.

@@ -164,6 +164,30 @@ def test_a_helm_chart_is_installed_reconfigured_and_deleted(server, files):
     api.wait_list("job", lambda jobs: not jobs, ALL)
 
 
+def test_a_helm_chart_stays_until_its_release_is_gone(server):
+    """k3s' image succeeds even if `helm uninstall` fails."""
+    api = server.api.in_namespace("kube-system")
+    spec = {
+        "chart": "held",
+        "jobImage": server.load(command=None, entrypoint=["true"]),
+        "podSecurityContext": {"runAsUser": 1000},
+    }
+    api.create(manifest("Secret", "release", metadata={"labels": {"owner": "helm", "name": "held"}}))
+    wait_for("the kind", lambda: api.request("GET", "/apis/helm.cattle.io/v1/helmcharts").status == 200)
+    api.create(manifest("HelmChart", "held", "helm.cattle.io/v1", spec=spec))
+    api.wait("job", "helm-install-held")
+    api.delete("helmchart", "held", wait=False)
+    api.wait_event("held", "UninstallFailed")
+    first = api.get("job", "helm-delete-held")
+    assert first["spec"]["ttlSecondsAfterFinished"] > 0
+    api.patch("job", "helm-delete-held", {"spec": {"ttlSecondsAfterFinished": 0}})
+    api.wait("job", "helm-delete-held", lambda job: job["metadata"]["uid"] != first["metadata"]["uid"])
+    api.wait_condition("job", "helm-delete-held", "Complete")
+    api.delete("secret", "release")
+    api.delete("job", "helm-delete-held", wait=False, propagationPolicy="Background")
+    api.wait_gone("helmchart", "held")
+
+
 def undescribed_fields(schema, path):
     for name, field in schema.get("properties", {}).items():
         if not field.get("description"):

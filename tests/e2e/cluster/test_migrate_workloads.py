@@ -190,10 +190,10 @@ def test_node_keeps_its_labels(api):
 
 def test_helm_runs_again_only_after_a_change_and_never_reinstalls_a_release_with_claims(api):
     assert policy_of_new_job(api, "kube-system/helm-install-edited") == "reinstall", "a release without data"
-    assert policy_of_new_job(api, "kube-system/helm-install-interrupted") == "abort", "a claim of the chart"
+    assert policy_of_new_job(api, "kube-system/helm-install-interrupted") == "retry", "a claim of the chart"
     check_imported(api, "job", "default/helm-install-web")
     api.patch("helmchart", "web", {"spec": {"version": "2"}})
-    assert policy_of_new_job(api, "default/helm-install-web") == "abort", "a claim in the release's namespace"
+    assert policy_of_new_job(api, "default/helm-install-web") == "retry", "a claim in the release's namespace"
     check_imported(api, "job", "kube-system/helm-install-same")
     api.impersonating("system:serviceaccount:default:helm-web").create(deployment("allowed"), dryRun="All")
 

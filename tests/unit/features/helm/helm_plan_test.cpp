@@ -104,6 +104,14 @@ TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
   CHECK(paths.front() == "values-0-000-HelmChart-ValuesContent.yaml");
 }
 
+TEST_CASE("a chart that takes objects over applies them on the client") {
+  const auto server_side = [](const std::string& spec) {
+    return variable(plan_install(*chart(spec), kNoConfig, {}, kSettings), "SERVER_SIDE");
+  };
+  CHECK(server_side("  chart: x\n") == "auto");
+  CHECK(server_side("  chart: x\n  takeOwnership: true\n") == "false");
+}
+
 TEST_CASE("only release-relevant fields change a HelmChart's hash") {
   const auto hash = [](const std::string& spec, const std::string& metadata = "") {
     return plan_install(*chart(spec, metadata), kNoConfig, {}, kSettings).hash;
