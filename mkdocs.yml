@@ -72,6 +72,7 @@ nav:
     - guides/kubernetes-versions.md
     - guides/agent-nodes.md
     - guides/unattended-nodes.md
+    - guides/fleets.md
     - guides/high-availability.md
     - guides/upstream-components.md
     - guides/external-etcd.md

@@ -63,14 +63,18 @@ bool is_isolated(const agent::TestPodInfo& pod, std::span<const agent::ProbeResu
          });
 }
 
+// Whether a client's server is the API server, or the kubelet of the only node.
+enum class Peer : std::uint8_t { api_server, kubelet };
+
 // Tests nodes against each other.
 class GroupTest {
  public:
   GroupTest(Env env, client::HttpClient& client, const cmdutil::ClusterStatus& server,
             const ApiAddresses& api, std::chrono::milliseconds timeout,
-            std::vector<TestedNode> nodes)
+            std::vector<TestedNode> nodes, Peer peer = Peer::api_server)
       : env_(env),
         client_(client),
+        peer_(peer),
         server_(server),
         api_(api),
         timeout_(timeout),
@@ -94,8 +98,12 @@ class GroupTest {
     co_await tasks.join();
   }
 
+  std::optional<std::string> proxied_node(std::size_t node) const {
+    return peer_ == Peer::api_server ? std::optional(nodes_[node].name) : std::nullopt;
+  }
+
   Task<Result<api::Value>> send(std::size_t node, http::Method method, std::string suffix) {
-    return call_test_pods(&client_, nodes_[node].name, method, std::move(suffix), timeout_);
+    return call_test_pods(&client_, proxied_node(node), method, std::move(suffix), timeout_);
   }
 
   void add_error(std::size_t node, const Error& error) {
@@ -107,7 +115,7 @@ class GroupTest {
     }
     found_[node].push_back({Measurement::Outcome::failed,
                             "node " + name + " failed to run a test pod: " + error.message,
-                            "run skiff check on that node, and see its log"});
+                            "run skiff check on that node, and see its log", kContainersCheck});
   }
 
   Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
@@ -138,8 +146,8 @@ class GroupTest {
       }
       if (pod->addresses.empty()) break;
     }
-    found_[index].push_back(
-        {Measurement::Outcome::passed, "node " + node.name + " starts containers"});
+    found_[index].push_back({Measurement::Outcome::passed,
+                             "node " + node.name + " starts containers", "", kContainersCheck});
   }
 
   Task<void> probe_own_node(std::size_t index) {
@@ -158,7 +166,7 @@ class GroupTest {
     std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    const auto results = co_await probe_from(&client_, nodes_[index].name, pod_id, plan.request);
+    const auto results = co_await probe_from(&client_, proxied_node(index), pod_id, plan.request);
     if (!results) {
       add_error(index, results.error());
       co_return;
@@ -192,12 +200,25 @@ class GroupTest {
 
   Env env_;
   client::HttpClient& client_;
+  Peer peer_;
   const cmdutil::ClusterStatus& server_;
   const ApiAddresses& api_;
   std::chrono::milliseconds timeout_;
   std::vector<TestedNode> nodes_;
   std::vector<std::vector<Measurement>> found_;  // for each node
 };
+
+TestedNode tested_node(api::corev1::Node node) {
+  TestedNode tested;
+  tested.name = node.name();
+  tested.in_local_cluster = node.labels().contains(wellknown::kLocalCluster);
+  tested.uses_wireguard = node.annotations().contains(network::kKeyAnnotation);
+  for (const auto address : node.status().addresses()) {
+    if (address.type() == "ExternalIP") tested.has_external_ip = true;
+  }
+  tested.ingress_ports = ingress::proxy_ports(node);
+  return tested;
+}
 
 // In random order if they form several groups, so that repeated runs test other pairs.
 std::vector<TestedNode> nodes_to_test(Random& random, const cmdutil::ClusterStatus& server,
@@ -210,14 +231,7 @@ std::vector<TestedNode> nodes_to_test(Random& random, const cmdutil::ClusterStat
                           "node " + node.name() + " was not tested: its server is unhealthy"});
       continue;
     }
-    TestedNode& tested = out.emplace_back();
-    tested.name = node.name();
-    tested.in_local_cluster = node.labels().contains(wellknown::kLocalCluster);
-    tested.uses_wireguard = node.annotations().contains(network::kKeyAnnotation);
-    for (const auto address : node.status().addresses()) {
-      if (address.type() == "ExternalIP") tested.has_external_ip = true;
-    }
-    tested.ingress_ports = ingress::proxy_ports(node);
+    out.push_back(tested_node(node));
   }
   if (out.size() <= kMaxGroupSize) return out;
   for (std::size_t i = 1; i < out.size(); ++i) std::swap(out[i], out[random.below(i + 1)]);
@@ -251,6 +265,19 @@ Task<std::vector<Measurement>> measure_nodes(Env env, client::HttpClient* client
     co_await test.run(&out);
   }
   for (Measurement& measurement : out) measurement.what = cmdutil::one_line(measurement.what);
+  co_return out;
+}
+
+Task<std::vector<Measurement>> measure_own_node(Env env, client::HttpClient* client,
+                                                client::HttpClient* kubelet,
+                                                api::corev1::Node node) {
+  std::vector<Measurement> out;
+  const cmdutil::ClusterStatus no_status;
+  const Result<ApiAddresses> api = co_await read_api_addresses(client, &no_status);
+  if (!api) co_return out;
+  GroupTest test(env, *kubelet, no_status, *api, agent::kDefaultProbeTimeout, {tested_node(node)},
+                 Peer::kubelet);
+  co_await test.run(&out);
   co_return out;
 }
 

@@ -5,15 +5,15 @@
 
 namespace skiff::diagnostics {
 
-Task<Result<api::Value>> call_test_pods(client::HttpClient* client, std::string node,
+Task<Result<api::Value>> call_test_pods(client::HttpClient* client, std::optional<std::string> node,
                                         http::Method method, std::string suffix,
                                         Duration probe_timeout, std::string body) {
   // The time that a node has for a request, in addition to the timeout of the probes.
   constexpr Duration kNodeTimeoutMargin = 10s;
   http::ClientRequest request;
   request.method = method;
-  request.url =
-      client::path_of(client::resources::kNodes.at("", node)) + "/proxy/test-pods" + suffix;
+  if (node) request.url = client::path_of(client::resources::kNodes.at("", *node)) + "/proxy";
+  request.url += "/test-pods" + suffix;
   request.timeout = kNodeTimeoutMargin + 2 * probe_timeout;  // from the pod, then from the host
   request.body = std::move(body);
   SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
@@ -27,7 +27,8 @@ Task<Result<api::Value>> call_test_pods(client::HttpClient* client, std::string 
 }
 
 Task<Result<std::vector<agent::ProbeResult>>> probe_from(client::HttpClient* client,
-                                                         std::string node, std::string source,
+                                                         std::optional<std::string> node,
+                                                         std::string source,
                                                          agent::ProbeRequest request) {
   SKIFF_CO_TRY(const api::Value list,
                co_await call_test_pods(client, node, http::Method::post, "/" + source,

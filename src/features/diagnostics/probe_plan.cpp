@@ -19,25 +19,29 @@ constexpr std::uint16_t kDnsPort = 53;
 struct TargetText {
   const char* name;
   const char* advice;
+  const char* node_check = "";
 };
 
 // In the order of Target.
 constexpr TargetText kTargetTexts[] = {
-    {"each other", "check that node's firewall and routing rules for forwarded traffic"},
+    {"each other", "check that node's firewall and routing rules for forwarded traffic",
+     "pod-network"},
     {"pods on other nodes",
      "check each node's --node-ip, and that firewalls and the network between the nodes pass pod "
      "traffic"},
-    {"Services", "check that node's log, and its firewall and routing rules for the Service CIDR"},
+    {"Services", "check that node's log, and its firewall and routing rules for the Service CIDR",
+     "services"},
     {"the API server",
      "check that node's firewall, and that it reaches the addresses in skiff kubectl get "
      "endpointslice -n default kubernetes"},
-    {"cluster DNS", "check that node's log, and its firewall rules for port 53"},
+    {"cluster DNS", "check that node's log, and its firewall rules for port 53", "dns"},
     {"the upstream nameserver",
      "check the nameservers in that node's resolv.conf or in the ConfigMap kube-system/kube-dns, "
      "and firewalls on the way to them; on an air-gapped node, set --resolv-conf /dev/null"},
     {"hosts outside the cluster",
      "the node itself reaches them, so check its rules for forwarding and masquerading"},
-    {"the Ingress proxy", "check that node's log, and its firewall rules for that port"}};
+    {"the Ingress proxy", "check that node's log, and its firewall rules for that port",
+     "ingress"}};
 static_assert(std::size(kTargetTexts) == static_cast<std::size_t>(Target::ingress) + 1);
 
 bool has_family(const agent::TestPodInfo& pod, const netlink::IpAddress& address) {
@@ -221,8 +225,9 @@ std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbeP
   for (const auto& [target, failures] : targets) {
     const TargetText text = kTargetTexts[static_cast<std::size_t>(target)];
     if (failures.subjects.empty()) {
-      out.push_back(
-          {Measurement::Outcome::passed, fmt::format("pods on node {} reach {}", node, text.name)});
+      out.push_back({Measurement::Outcome::passed,
+                     fmt::format("pods on node {} reach {}", node, text.name), "",
+                     text.node_check});
       continue;
     }
     if (failures.from_host) {
@@ -231,7 +236,8 @@ std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbeP
                                  target == Target::local_pods ? "its pods" : text.name,
                                  join(failures.subjects, ", "), failures.first_error),
                      "check firewalls and routing rules for traffic from that node to the pod "
-                     "and Service CIDRs; probes, Ingresses and pods with hostNetwork need it"});
+                     "and Service CIDRs; probes, Ingresses and pods with hostNetwork need it",
+                     text.node_check});
       continue;
     }
     const bool mtu = failures.only_large_packets;
@@ -242,7 +248,8 @@ std::vector<Measurement> summarize_probes(const TestedNode& tested, const ProbeP
                      join(failures.subjects, ", "), failures.first_error),
          mtu ? "a link on the path has a smaller MTU than the pods, and its ICMP errors "
                "are lost; lower the MTU on the nodes, or let ICMP pass"
-             : fmt::format("{}; see docs/guides/networking.md#host-firewalls", text.advice)});
+             : fmt::format("{}; see docs/guides/networking.md#host-firewalls", text.advice),
+         text.node_check});
   }
   return out;
 }

@@ -6,6 +6,7 @@
 
 namespace skiff::install {
 
+Result<int> generalize_main(cmdutil::CommandLine& line);
 Result<int> install_main(cmdutil::CommandLine& line);
 Result<int> prepare_main(cmdutil::CommandLine& line);
 Result<int> uninstall_main(cmdutil::CommandLine& line);

@@ -1,1 +1,1 @@
-skiff_module(features/install COLD MODULES server)
+skiff_module(features/install COLD MODULES diagnostics server)

@@ -22,6 +22,8 @@ class InstallFeature final : public Feature {
          "prepare this host for local clusters without root; needs sudo"},
         {"install", install_main, Command::Section::nodes,
          "install or upgrade a server or agent as a system service"},
+        {"generalize", generalize_main, Command::Section::nodes,
+         "make this machine's disk an image for a fleet; deletes the cluster"},
         {"uninstall", uninstall_main, Command::Section::nodes, "remove the service and its data"}};
   }
 
@@ -44,7 +46,8 @@ class InstallFeature final : public Feature {
   void start_after_ready(Env env, const daemon::NodeOptions& options, TaskGroup& group) override {
     if (!is_on_probation(options.data_dir)) return;
     supervise(env, "probation", group, [this, env, &options](TaskGroup& tasks) {
-      tasks.spawn("probation", watch_probation(env, options.data_dir, cluster_version_));
+      tasks.spawn("probation", watch_probation(env, options.data_dir, cluster_version_,
+                                               own_health_check(env, options)));
     });
   }
 

@@ -11,6 +11,7 @@
 #include "host_root.hpp"
 #include "probation.hpp"
 #include "restart_guard.hpp"
+#include "saved_settings.hpp"
 #include "service_environment.hpp"
 #include "service_manager.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
@@ -23,6 +24,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/data_disk.hpp"
 #include "skiff/program/daemon/node_options.hpp"
 #include "skiff/program/daemon/proxy_environment.hpp"
 #include "skiff/program/daemon/start_error.hpp"
@@ -36,101 +38,6 @@ namespace fs = std::filesystem;
 using api::Value;
 
 constexpr const char* kOwnProgram = "/proc/self/exe";
-
-// Converts flags such as "--https-port 7443 --cluster-init" to the configuration file's mapping.
-Value as_settings(const std::vector<std::string>& flags) {
-  Value out = Value::object();
-  for (std::size_t i = 0; i < flags.size(); ++i) {
-    const std::string flag =
-        flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
-    const std::size_t equals = flag.find('=');
-    const std::string key = flag == "d" ? "data-dir" : flag.substr(0, equals);
-    Value value = true;
-    if (equals != std::string::npos) {
-      value = flag.substr(equals + 1);
-    } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
-      value = flags[++i];
-    }
-    const bool path = key == "data-dir" || key == "kubeconfig" || key == "client-ca-file" ||
-                      key.ends_with("token-file");
-    if (path && value.is_string() && !value.as_string().empty())
-      value = cmdutil::normal_path(value.as_string());
-    // A repeated flag is a list.
-    if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
-    out.set(key, std::move(value));
-  }
-  return out;
-}
-
-std::vector<std::string> as_flags(const Value& settings) {
-  std::vector<std::string> out;
-  for (const auto& [name, value] : settings.members()) {
-    out.push_back("--" + std::string(name) + (value.is_string() ? "=" + value.as_string() : ""));
-  }
-  return out;
-}
-
-// The service does not inherit this command's environment, so its settings are saved like flags.
-Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
-  const Value given = as_settings(flags);
-  agent::AgentOptions of_agent;
-  server::ServerOptions of_server;
-  const Value variables = daemon::settings_in_environment(
-      agent ? daemon::flags_of(of_agent) : daemon::flags_of(of_server),
-      cmdutil::environment_variables());
-  for (const auto& [name, value] : variables.members()) {
-    if (!given.has(name))
-      flags.push_back(fmt::format("--{}={}", std::string_view(name), value.as_string()));
-  }
-  const Value saved = as_settings(flags);
-  if (saved.has("config")) {
-    return bad_request(std::string("the service reads ") + cmdutil::kInstalledConfig +
-                       "; instead of --config, put the file in " + cmdutil::kInstalledConfig +
-                       ".d");
-  }
-  SKIFF_TRY(const auto merged, cmdutil::apply_drop_ins(cmdutil::kInstalledConfig, {saved}));
-  const Value& effective = merged.values;
-  for (const auto& [name, value] : saved.members()) {
-    const Value text = value.is_bool() ? Value(api::to_json(value)) : value;
-    if (effective[name] == value || effective[name] == text || effective[name].is_array()) continue;
-    print_err("skiff install: warning: a file in {}.d overrides --{}\n", cmdutil::kInstalledConfig,
-              name);
-  }
-  return flags;
-}
-
-// The values as they were written. Switches become true or false, which every release reads.
-Result<Value> read_saved_settings(const char* path) {
-  Value out = Value::object();
-  if (!cmdutil::path_exists(path)) return out;
-  SKIFF_TRY(const std::string bytes, files::read(path));
-  SKIFF_TRY(const cmdutil::FileSettings saved, cmdutil::decode_settings(path, bytes));
-  for (const auto& [name, value] : saved.values.members()) {
-    if (!value.is_null()) out.set(name, value);
-  }
-  server::ServerOptions options;
-  for (const cmdutil::Flags::Setting& flag : daemon::flags_of(options).values()) {
-    if (!flag.value_name.empty()) continue;
-    const Result<Value> word = api::parse_yaml(out[flag.name].as_string());
-    if (word && word->is_bool()) out.set(flag.name, *word);
-  }
-  return out;
-}
-
-// Keeps the settings of a previous installation unless `flags` overrides them.
-Result<void> write_config(const char* path, const std::vector<std::string>& flags) {
-  std::error_code ec;
-  if (cmdutil::path_exists(path) && flags.empty()) return {};
-  SKIFF_TRY(Value settings, read_saved_settings(path));
-  const Value from_flags = as_settings(flags);
-  for (const api::Member& m : from_flags.members()) settings.set(m.name, m.value);
-  std::string text =
-      "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
-  if (!settings.empty()) text += api::to_yaml(settings);
-  // Private, because it may contain tokens. A symlink that the administrator made is kept.
-  const fs::path target = fs::canonical(path, ec);
-  return files::write_private(ec ? path : target.string(), text);
-}
 
 Result<void> record_binaries() {
   const std::string program = kInstalledProgram;
@@ -183,8 +90,10 @@ struct ServiceOptions : daemon::NodeOptions {
 
 struct Installation {
   Installer installer = Installer::skiff;
+  bool starts = true;
   std::vector<std::string> flags;
   ServiceOptions options;  // with `flags` applied
+  Duration health_timeout = kDefaultHealthTimeout;
   // The same for a hardened installation's control plane. The above are then the agent's.
   std::vector<std::string> control_plane_flags;
   std::optional<server::ServerOptions> control_plane;
@@ -231,7 +140,8 @@ Result<void> write_settings(const Installation& requested) {
     SKIFF_CHECK(write_config(kControlPlaneConfig, requested.control_plane_flags));
     SKIFF_CHECK(write_admin_kubeconfig(requested.control_plane->node));
   }
-  SKIFF_CHECK(save_service_environment(kEnvironmentFile));
+  // The proxy of the machine that builds a disk image is not that of the machines which boot it.
+  if (requested.starts) SKIFF_CHECK(save_service_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
     if (!cmdutil::path_exists(file.name)) install_record().forget(file);
   }
@@ -274,6 +184,39 @@ bool changes_storage(const Installation& requested) {
   return requested.options.data_dir != cmdutil::installed_data_dir();
 }
 
+// `cause` is why the new version was rolled back.
+Task<Result<void>> start_previous_version(Env env, ServiceManager* service, bool agent,
+                                          Error cause) {
+  const Result<void> restored = co_await start_service(env, service, agent);
+  const std::string outcome = restored
+                                  ? "rolled back to the previous version"
+                                  : "the previous version fails too: " + restored.error().message;
+  co_return unavailable(cause.message + "; " + outcome);
+}
+
+// The new version is ready, and checks its own health.
+Task<Result<void>> follow_probation(Env env, ServiceManager* service, Installation requested) {
+  const std::string& data_dir = requested.options.data_dir;
+  SKIFF_CO_CHECK(co_await wait_for_health_check(env, data_dir, requested.health_timeout));
+  if (rollback_warning(data_dir)) {
+    co_return co_await start_previous_version(
+        env, service, requested.options.agent,
+        unavailable("the new version " + rollback_cause(data_dir)));
+  }
+  print_out(
+      "The upgrade is rolled back if skiff becomes unhealthy or fails three times before it has "
+      "run for an hour.\n");
+  co_return Result<void>();
+}
+
+// What the running version does, which the new one must do too.
+Task<NodeHealth> measure_installed_version(Env env, const ServiceManager* service, bool agent) {
+  const auto installed = parse_options(agent, {"--config", cmdutil::kInstalledConfig});
+  if (!installed || !service->active()) co_return NodeHealth();
+  daemon::exempt_cluster_from_proxy(*installed, installed->joined_server);
+  co_return co_await measure_health(env, *installed);
+}
+
 Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::AtomicFile* program,
                                    Installation requested) {
   const bool agent = requested.options.agent;
@@ -290,11 +233,14 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   // acknowledged, however, and a hardened control plane's files are not root's to handle.
   scope.state = !agent && !cmdutil::path_exists(data_dir + "/server.json");
   const bool goes_back = fs::equivalent(kOwnProgram, previous_program(path), ec);
-  // Without a quorum no version becomes ready. If a manual rollback were then undone, servers could
-  // not be repaired one after another.
-  const bool keep_if_live = requested.has_server() && !scope.state && goes_back;
   // A manual rollback must not return to the faulty version.
   const bool on_probation = scope.program && !goes_back && !changes_storage(requested);
+  NodeHealth before;
+  if (on_probation) before = co_await measure_installed_version(env, service, agent);
+  // Without a quorum no version becomes ready. If a manual rollback were then undone, servers could
+  // not be repaired one after another.
+  const bool keep_if_live =
+      requested.has_server() && !scope.state && (goes_back || before.lacks_datastore);
   Upgrade upgrade(data_dir, path);
   RestartGuard guard(*service);
   Result<void> begun = guard.stop();
@@ -307,32 +253,28 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   }
   Result<void> done = packaged ? Result<void>() : write_settings(requested);
   if (done && on_probation) done = upgrade.prepare_probation();
+  if (done && on_probation) done = save_baseline(data_dir, {before, requested.health_timeout});
   if (done) done = program->commit();
   if (done) done = co_await start_service(env, service, agent);
   if (done) {
     upgrade.accept();
-    if (on_probation)
-      print_out(
-          "The upgrade is rolled back if skiff fails three times before it has run for an hour.\n");
-    co_return done;
+    if (!on_probation) co_return done;
+    co_return co_await follow_probation(env, service, requested);
   }
   if (keep_if_live) {
     const Result<void> live = co_await probe_api(env, requested.kubeconfig(), "/livez");
     if (live) {
-      upgrade.finish();
+      upgrade.accept();
       if (service->is_hardened()) SKIFF_CO_CHECK(service->restart());
-      co_return unavailable(
-          "the previous version is installed and runs, but is not ready. If there is no quorum, "
-          "continue with the next server; otherwise see skiff status");
+      co_return unavailable(fmt::format(
+          "the {} version is installed and runs, but is not ready. If there is no quorum, continue "
+          "with the next server; otherwise see skiff status",
+          goes_back ? "previous" : "new"));
     }
   }
   SKIFF_CO_CHECK(guard.stop());
   SKIFF_CO_CHECK(upgrade.roll_back());
-  const Result<void> restored = co_await start_service(env, service, agent);
-  const std::string outcome = restored
-                                  ? "rolled back to the previous version"
-                                  : "the previous version fails too: " + restored.error().message;
-  co_return unavailable(done.error().message + "; " + outcome);
+  co_return co_await start_previous_version(env, service, agent, done.error());
 }
 
 // Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
@@ -356,8 +298,10 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
 }
 
 // Replaces only the binary: the service and its configuration belong to the package.
-Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent) {
+Task<Result<void>> upgrade_package(Env env, ServiceManager* service, bool agent,
+                                   Duration health_timeout) {
   Installation requested;
+  requested.health_timeout = health_timeout;
   requested.installer = Installer::package;
   SKIFF_CO_TRY(requested.options, parse_options(agent, {"--config", cmdutil::kInstalledConfig}));
   SKIFF_CO_CHECK(co_await check_can_restart(env, service, requested.options));
@@ -490,6 +434,7 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   SKIFF_TRY(out.flags, with_environment(std::move(flags), mode == Mode::agent));
   if (mode == Mode::hardened) SKIFF_CHECK(plan_control_plane(out));
   SKIFF_TRY(out.options, parse_options(agent, with_saved(out.flags, cmdutil::kInstalledConfig)));
+  SKIFF_CHECK(daemon::check_data_disk(out.options.data_dir));
   if (out.control_plane)
     SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options.node_name));
   const bool has_ca_key = cmdutil::path_exists(out.options.data_dir + "/pki/ca.key");
@@ -502,12 +447,38 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
                                      (has_control_plane_data() ? "--hardened" : "--agent") +
                                      ", or run skiff uninstall first"};
   }
-  if (!out.options.disabled("kubelet") && out.options.builtin_runtime) {
-    SKIFF_CHECK(sys::check_kernel());
-  }
-  if (!agent && out.options.joined_server.empty())
-    SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
   return out;
+}
+
+Result<void> check_host(const ServiceOptions& options) {
+  if (!options.disabled("kubelet") && options.builtin_runtime) SKIFF_CHECK(sys::check_kernel());
+  if (options.agent || !options.joined_server.empty()) return {};
+  return agent::check_cidrs_of_new_cluster(options);
+}
+
+// Uses neither the running service manager nor the kernel, which may be those of a build machine.
+Result<void> install_without_start(const std::vector<std::string>& flags, bool agent) {
+  SKIFF_TRY(const auto service, ServiceManager::find_installed());
+  InstallLock lock;
+  SKIFF_CHECK(lock.acquire());
+  SKIFF_TRY(const Mode mode, choose_mode(*service, agent, false));
+  if (mode == Mode::hardened || has_held_node(cmdutil::installed_data_dir())) {
+    return Error{Code::conflict,
+                 "skiff has run on this machine, and --no-start could not roll back; omit it"};
+  }
+  SKIFF_TRY(Installation requested, plan_installation(flags, mode));
+  requested.starts = false;
+  SKIFF_CHECK(record_binaries());
+  files::AtomicFile program(kInstalledProgram, ".new");
+  SKIFF_CHECK(stage_binary(program));
+  SKIFF_CHECK(write_settings(requested));
+  SKIFF_CHECK(program.commit());
+  SKIFF_CHECK(write_service(*service, requested));
+  print_out(
+      "skiff starts under {} at the next boot. Configuration: {}\n"
+      "For a disk image, run skiff generalize last.\n",
+      service->name(), cmdutil::kInstalledConfig);
+  return {};
 }
 
 Result<int> exit_code_of(const Result<void>& result) {
@@ -533,17 +504,27 @@ Result<int> install_main(cmdutil::CommandLine& line) {
   const auto& host_root = line.value<std::string>(
       "host-root", {}, "DIR",
       "in a privileged pod with hostPID, upgrade the node whose root is mounted at DIR");
+  const bool& no_start = line.value("no-start", false, "",
+                                    "only enable the service, as in the chroot of a disk image");
+  const Duration& health_timeout = line.value<Duration>(
+      "health-timeout", kDefaultHealthTimeout, "DURATION",
+      "roll an upgrade back once the node has been unhealthy for this long, from 5s to 30m "
+      "(default {})",
+      cmdutil::Between<Duration>{5s, 30min});
   const char* usage =
       "usage: skiff install [--hardened] [-- SERVER FLAGS]\n"
       "       skiff install --agent -- --server URL --token TOKEN\n\n"
       "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
       "binary:\n"
       "pods keep running, and the upgrade is rolled back if the new version does not become "
-      "ready,\nor fails three times before it has run for an hour.\n";
+      "ready,\nor becomes unhealthy or fails three times before it has run for an hour.\n";
   line.allow_empty_arguments();  // values of server flags
   SKIFF_TRY(const auto rest, line.parse(usage, {0, cmdutil::CommandLine::kUnlimited}));
   if (::geteuid() != 0) return bad_request("must be run as root");
   if (packaged && !rest.empty()) return bad_request("--packaged takes no settings");
+  if (no_start && (hardened || recover || packaged || !host_root.empty()))
+    return bad_request("--no-start can be combined only with --agent");
+  if (no_start) return exit_code_of(install_without_start(rest, agent));
   if (!host_root.empty()) SKIFF_CHECK(enter_host(host_root));
   if (!host_root.empty() && host_root != "/")
     return exit_code_of(install_in_transient_unit(line.args()));
@@ -560,7 +541,8 @@ Result<int> install_main(cmdutil::CommandLine& line) {
   SKIFF_CHECK(lock.acquire());
   SKIFF_CHECK(recover_upgrade(service.get(), installer));
   if (packaged) {
-    return cmdutil::run_task([&](Env env) { return upgrade_package(env, service.get(), agent); });
+    return cmdutil::run_task(
+        [&](Env env) { return upgrade_package(env, service.get(), agent, health_timeout); });
   }
   // A controller may repeat its Job, and also runs one on each node that joins later.
   if (!host_root.empty() && rest.empty() && is_own_binary_installed()) {
@@ -568,7 +550,9 @@ Result<int> install_main(cmdutil::CommandLine& line) {
     return 0;
   }
   SKIFF_TRY(const Mode mode, choose_mode(*service, agent, hardened));
-  SKIFF_TRY(const auto requested, plan_installation(rest, mode));
+  SKIFF_TRY(Installation requested, plan_installation(rest, mode));
+  requested.health_timeout = health_timeout;
+  SKIFF_CHECK(check_host(requested.options));
   return cmdutil::run_task([&](Env env) { return install(env, service.get(), requested); });
 }
 

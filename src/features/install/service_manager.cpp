@@ -49,13 +49,6 @@ Result<void> write(const fs::path& path, const std::string& text, mode_t mode) {
   return file.commit();
 }
 
-// Service managers do not flush the links that start a service at boot.
-Result<void> flush_file_system(const char* path) {
-  const UniqueFd file(::open(path, O_RDONLY | O_CLOEXEC));
-  if (file && ::syncfs(file.get()) == 0) return {};
-  return errno_error(errno, std::string("failed to flush the file system of ") + path);
-}
-
 bool is_agent_service(const char* service_file) {
   return files::read_or_empty(service_file).find("agent --config") != std::string::npos;
 }
@@ -138,6 +131,9 @@ WantedBy=multi-user.target
 
 class Systemd final : public ServiceManager {
  public:
+  enum class State : std::uint8_t { running, installed };
+  explicit Systemd(State state) : state_(state) {}
+
   std::string_view name() const override { return "systemd"; }
   bool runs_agent() const override { return is_agent_service(kServiceUnit); }
   bool is_installed() const override { return cmdutil::path_exists(kServiceUnit); }
@@ -175,7 +171,7 @@ WantedBy=multi-user.target
 )";
     if (spec.hardened) SKIFF_CHECK(write(kControlPlaneUnit, control_plane_unit(spec), 0644));
     SKIFF_CHECK(write(kServiceUnit, unit, 0644));
-    SKIFF_CHECK(run("systemctl daemon-reload"));
+    if (state_ == State::running) SKIFF_CHECK(run("systemctl daemon-reload"));
     if (spec.hardened) SKIFF_CHECK(run("systemctl enable skiff-control-plane"));
     SKIFF_CHECK(run("systemctl enable skiff"));
     return flush_file_system(kServiceUnit);
@@ -207,6 +203,8 @@ WantedBy=multi-user.target
  private:
   static constexpr const char* kControlPlaneUnit =
       "/etc/systemd/system/skiff-control-plane.service";
+
+  State state_;
 };
 
 class OpenRc final : public ServiceManager {
@@ -336,10 +334,28 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_own_client(Env env,
 }  // namespace
 
 Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
-  if (cmdutil::path_exists("/run/systemd/system")) return std::make_unique<Systemd>();
+  if (cmdutil::path_exists("/run/systemd/system"))
+    return std::make_unique<Systemd>(Systemd::State::running);
   if (cmdutil::path_exists("/run/openrc")) return std::make_unique<OpenRc>();
   return unavailable(
       "neither systemd nor OpenRC was found; configure your init system to run `skiff server`");
+}
+
+Result<std::unique_ptr<ServiceManager>> ServiceManager::find_installed() {
+  if (cmdutil::path_exists("/lib/systemd/systemd"))
+    return std::make_unique<Systemd>(Systemd::State::installed);
+  if (cmdutil::path_exists("/sbin/openrc-run")) return std::make_unique<OpenRc>();
+  return unavailable("neither systemd nor OpenRC is installed; install one of them first");
+}
+
+Result<void> flush_file_system(const char* path) {
+  const UniqueFd file(::open(path, O_RDONLY | O_CLOEXEC));
+  if (file && ::syncfs(file.get()) == 0) return {};
+  return errno_error(errno, std::string("failed to flush the file system of ") + path);
+}
+
+bool has_held_node(const std::string& data_dir) {
+  return cmdutil::path_exists(data_dir + "/node.json") || cmdutil::path_exists(data_dir + "/pki");
 }
 
 bool has_joined(const std::string& data_dir) {

@@ -26,6 +26,8 @@ class ServiceManager {
   virtual ~ServiceManager() = default;
   // Detects the host's service manager. Fails with unavailable if none is supported.
   static Result<std::unique_ptr<ServiceManager>> find();
+  // The one whose programs are installed, which need not run. Use it only to write the service.
+  static Result<std::unique_ptr<ServiceManager>> find_installed();
 
   virtual std::string_view name() const = 0;
   // Writes the service, to be started at boot.
@@ -53,9 +55,14 @@ class ServiceManager {
   virtual std::string log_command() const = 0;
 };
 
+// Service managers do not flush the links that start a service at boot.
+Result<void> flush_file_system(const char* path);
+
 // Starts the installed services, and finds the cause if they do not become ready.
 
 bool has_joined(const std::string& data_dir);
+// Whether a server or an agent has started with this directory.
+bool has_held_node(const std::string& data_dir);
 
 // Fails if a server's key files are damaged. Neither version would start then, and stopping the
 // server would lose the keys in its memory.

@@ -3,15 +3,16 @@
 
 #include "commands.hpp"
 #include "hardened.hpp"
+#include "saved_settings.hpp"
 #include "service_manager.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
+#include "skiff/program/daemon/data_disk.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "upgrade.hpp"
 
@@ -26,10 +27,8 @@ struct UninstallArguments {
 };
 
 Result<std::string> data_dir_to_uninstall(const std::string& given) {
-  if (given.empty() && cmdutil::path_exists(cmdutil::kInstalledConfig)) {
-    // The default directory is not the one that an unreadable file names.
-    SKIFF_CHECK(cmdutil::read_config_files(cmdutil::kInstalledConfig));
-  }
+  // The default directory is not the one that an unreadable file names.
+  if (given.empty()) SKIFF_CHECK(read_installed_settings());
   const std::string installed = cmdutil::installed_data_dir();
   if (given.empty()) return installed;
   if (install_record().exists() && cmdutil::normal_path(given) != installed) {
@@ -70,6 +69,7 @@ Result<void> remove_installation(const UninstallArguments& arguments,
       report.push_back("Kept what skiff did not create in " + arguments.data_dir + ": " +
                        join(entries.foreign, ", "));
     }
+    daemon::forget_data_disk(arguments.data_dir);
   }
   // Last, because a repeated command needs the binary and the configuration.
   SKIFF_CHECK(install_record().undo(report));
@@ -87,7 +87,10 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
       has_control_plane_data() && (arguments.data_dir.empty() || install_record().exists());
   SKIFF_CO_TRY(arguments.data_dir, data_dir_to_uninstall(arguments.data_dir));
   const std::string data_dir = arguments.data_dir;
-  if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));
+  if (!arguments.keep_data) {
+    SKIFF_CO_CHECK(daemon::check_data_disk(data_dir));  // its data would silently stay
+    SKIFF_CO_CHECK(confirm_data_deletion(arguments));
+  }
   InstallLock lock;
   SKIFF_CO_CHECK(daemon::check_data_dir_formats(data_dir));
   if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());

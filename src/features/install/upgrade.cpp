@@ -33,8 +33,6 @@ constexpr const char* kStateFiles[] = {"/state.db", "/state.db-wal", "/state.db-
 constexpr const char* kSettingsFiles[] = {kEnvironmentFile, kControlPlaneConfig,
                                           cmdutil::kHardenedKubeconfig, cmdutil::kInstalledConfig};
 
-std::string upgrade_directory(const std::string& data_dir) { return data_dir + "/before-upgrade"; }
-
 std::string saved_copy(const std::string& directory, const char* path) {
   return fs::path(directory) / fs::path(path).filename();
 }

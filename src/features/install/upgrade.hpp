@@ -81,6 +81,9 @@ Result<void> discard_saved_state(const std::string& data_dir);
 // agent calls it once it has started.
 void confirm_upgrade(const std::string& data_dir);
 
+inline std::string upgrade_directory(const std::string& data_dir) {
+  return data_dir + "/before-upgrade";
+}
 inline std::string probation_directory(const std::string& data_dir) {
   return data_dir + "/probation";
 }

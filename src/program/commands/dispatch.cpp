@@ -28,6 +28,7 @@
 #include "skiff/program/commands/commands.hpp"
 #include "skiff/program/daemon/hidden_tokens.hpp"
 #include "skiff/program/daemon/start_error.hpp"
+#include "skiff/program/daemon/unique_name.hpp"
 #include "skiff/program/server/server.hpp"
 
 namespace skiff::commands {
@@ -47,6 +48,13 @@ int report_invalid_options(const std::vector<std::string>& args, const Error& er
   return 1;
 }
 
+// Reports a failure.
+bool keep_node_name(const daemon::NodeOptions& node) {
+  const Result<void> kept = daemon::keep_unique_name(node.data_dir, node.node_name);
+  if (!kept) daemon::report_start(node.data_dir, kept);
+  return kept.has_value();
+}
+
 int server_main(std::vector<std::string> args) {
   if (!args.empty() && args.front() == "remove") {
     args.erase(args.begin());
@@ -58,6 +66,7 @@ int server_main(std::vector<std::string> args) {
     print_out("{}", server::server_help());
     return 0;
   }
+  if (!keep_node_name(options->node)) return 1;
   return server::run_server(std::move(*options));
 }
 
@@ -68,6 +77,7 @@ int agent_main(std::vector<std::string> args) {
     print_out("{}", agent::agent_help());
     return 0;
   }
+  if (!keep_node_name(options->node)) return 1;
   return agent::run_agent(std::move(*options));
 }
 

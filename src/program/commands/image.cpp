@@ -35,6 +35,7 @@
 #include "skiff/program/commands/container_engines.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
+#include "skiff/program/daemon/own_kubelet.hpp"
 
 namespace skiff::commands {
 namespace {
@@ -142,12 +143,6 @@ struct Arguments {
 };
 
 // The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
-std::string kubelet_name(const std::string& data_dir) {
-  const auto pem = files::read(data_dir + "/pki/kubelet.crt");
-  const auto certificate = pem ? pki::Certificate::from_pem(*pem) : pem.error();
-  return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
-}
-
 std::string format_image_size(std::uint64_t bytes) {
   if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
   return fmt::format("{:.1f}MB", static_cast<double>(bytes) / 1e6);
@@ -180,12 +175,7 @@ Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments arg
   if (!cmdutil::path_exists(kubeconfig)) co_return std::optional<ImageList>();
   SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
   http::ClientOptions options;
-  options.tls = access.tls;
-  options.tls.server_name = kubelet_name(args.data_dir);
-  // With --kubeconfig, the kubelet's certificate may be followed by a CA of its own.
-  if (const auto chain = files::read(args.data_dir + "/pki/kubelet.crt")) {
-    options.tls.ca_pem += "\n" + *chain;
-  }
+  options.tls = daemon::own_kubelet_tls(access, args.data_dir);
   http::Client http(env, std::move(options));
   http::ClientRequest request;
   request.method = call.method;

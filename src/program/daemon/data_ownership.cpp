@@ -19,6 +19,8 @@
 #include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
+#include "skiff/program/daemon/data_disk.hpp"
+#include "skiff/program/daemon/node_state.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
 
 namespace skiff::daemon {
@@ -38,6 +40,8 @@ constexpr std::string_view kDataEntries[] = {
     "created-snapshots",
     "crashes",
     "damaged",
+    "disk.json",
+    "generalized",
     "host-changes",
     "images",
     "images.lock",
@@ -78,6 +82,12 @@ constexpr std::string_view kDataEntries[] = {
     "static-pods",
     "storage",
     "uploaded-snapshots",
+};
+
+// What an administrator puts into a data directory, and is the same on each machine of a fleet.
+constexpr std::string_view kPreloadedEntries[] = {
+    "images", "kubelet/config.json", "kubelet/seccomp", "manifests", "preload",
+    "static", "static-pods",
 };
 
 // The directories from which a running skiff removes whatever it does not know.
@@ -178,9 +188,16 @@ Result<void> remove_data_entry(const std::string& path) {
   return sys::remove_tree(path);
 }
 
-}  // namespace
+// The files that mark the directory go last, so that an interrupted removal can be repeated.
+Result<void> remove_data_entries(const std::string& data_dir, std::vector<std::string> names) {
+  for (const std::string_view last : {std::string_view("node.json"), kOwnerFile}) {
+    std::ranges::stable_partition(names, [&](const auto& name) { return name != last; });
+  }
+  for (const std::string& name : names) SKIFF_CHECK(remove_data_entry(data_dir + "/" + name));
+  return {};
+}
 
-Result<void> claim_data_dir(const std::string& data_dir) {
+Result<void> make_owned_data_dir(const std::string& data_dir) {
   if (cmdutil::path_exists(data_dir + "/importing")) {
     return Error{Code::conflict, "the import into " + data_dir +
                                      " is not complete; run skiff migrate again, or skiff "
@@ -205,6 +222,15 @@ Result<void> claim_data_dir(const std::string& data_dir) {
   return ownership.found.empty() ? Result<void>() : written;
 }
 
+}  // namespace
+
+Result<void> claim_data_dir(const std::string& data_dir) {
+  SKIFF_CHECK(check_data_disk(data_dir));
+  SKIFF_CHECK(make_owned_data_dir(data_dir));
+  record_data_disk(data_dir);
+  return {};
+}
+
 Result<DataEntries> list_data(const std::string& data_dir) {
   const std::optional<Ownership> ownership = read_ownership(data_dir);
   SKIFF_TRY(const std::vector<std::string> names, files::list(data_dir));
@@ -220,18 +246,34 @@ Result<DataEntries> list_data(const std::string& data_dir) {
 Result<void> remove_data(const std::string& data_dir) {
   const std::optional<Ownership> ownership = read_ownership(data_dir);
   if (!ownership) return {};
-  SKIFF_TRY(DataEntries entries, list_data(data_dir));
-  // The files that mark the directory go last, so that an interrupted removal can be repeated.
-  for (const std::string_view last : {std::string_view("node.json"), kOwnerFile}) {
-    std::ranges::stable_partition(entries.own, [&](const auto& name) { return name != last; });
-  }
-  for (const std::string& name : entries.own) SKIFF_CHECK(remove_data_entry(data_dir + "/" + name));
+  SKIFF_TRY(const DataEntries entries, list_data(data_dir));
+  SKIFF_CHECK(remove_data_entries(data_dir, entries.own));
   // An entry that skiff shared with the administrator may hold the cluster's files.
   if (std::ranges::none_of(entries.foreign, std::bind_front(is_data_entry, data_dir))) {
     ::chmod(data_dir.c_str(), static_cast<mode_t>(ownership->mode));
   }
   for (const std::string& directory : ownership->created) ::rmdir(directory.c_str());
   return {};
+}
+
+Result<DataEntries> list_node_state(const std::string& data_dir) {
+  SKIFF_TRY(DataEntries entries, list_data(data_dir));
+  const auto is_preloaded = [](const std::string& name) {
+    return name == kOwnerFile || std::ranges::count(kPreloadedEntries, name) != 0;
+  };
+  std::erase_if(entries.own, is_preloaded);
+  std::erase_if(entries.foreign, is_preloaded);
+  if (std::erase(entries.own, "kubelet") == 0) return entries;
+  SKIFF_TRY(const std::vector<std::string> names, files::list(data_dir + "/kubelet"));
+  for (const std::string& name : names) {
+    if (!is_preloaded("kubelet/" + name)) entries.own.push_back("kubelet/" + name);
+  }
+  return entries;
+}
+
+Result<void> remove_node_state(const std::string& data_dir) {
+  SKIFF_TRY(const DataEntries entries, list_node_state(data_dir));
+  return remove_data_entries(data_dir, entries.own);
 }
 
 Result<void> unmount_below(const std::string& directory) {

@@ -12,6 +12,7 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/settings.hpp"
+#include "skiff/program/daemon/unique_name.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -154,7 +155,7 @@ void NodeOptions::add_feature_flags(cmdutil::Flags& f) const {
 Result<void> NodeOptions::complete() {
   data_dir = cmdutil::normal_path(data_dir.empty() ? cmdutil::default_data_dir() : data_dir);
   if (node_name.empty()) node_name = NodeRecord::read(data_dir).node_name;
-  if (node_name.empty()) node_name = default_node_name();
+  if (node_name.empty()) node_name = with_requested_suffix(data_dir, default_node_name());
   SKIFF_CHECK(check_families("--node-ip", ips));
   SKIFF_CHECK(check_families("--node-external-ip", external_ips));
   if (cluster.uses_cni() && (cluster.mtu != 0 || cluster.addresses)) {

@@ -1,6 +1,6 @@
 """Runs a test in network, mount and PID namespaces of its own. The only link is lo, so no packet can leave the machine.
 
-/run, /var/log and the temporary directory are private too. When the test's process ends, so do all its processes, links,
+/run, /var/log, /etc/skiff.disks and the temporary directory are private too. When the test's process ends, so do all its processes, links,
 mounts and temporary files. Only cgroups are shared with the host, and need remove_cgroup_later()."""
 import contextlib
 import ctypes
@@ -18,6 +18,7 @@ from common import IN_VM, run
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_BIND, MS_REC, MS_SLAVE, MNT_DETACH, PR_SET_PDEATHSIG = 0x1000, 0x4000, 0x80000, 2, 1
 LOOP_CTL_GET_FREE = 0x4C82
+DISK_RECORDS = pathlib.Path("/etc/skiff.disks")
 libc = ctypes.CDLL(None, use_errno=True)
 
 cleanup = contextlib.ExitStack()  # closed after the last test of the sandbox; an exception fails that test
@@ -143,6 +144,9 @@ def _set_up(scratch, host_disk):
     _resolver = empty
     if empty != resolver and resolver.exists():
         call("mount", empty, resolver, None, MS_BIND, None)
+    with contextlib.suppress(OSError):  # without the right to create it, skiff records nothing either
+        DISK_RECORDS.mkdir(exist_ok=True)
+        call("mount", "tmpfs", DISK_RECORDS, "tmpfs", 0, "mode=700")
     if not host_disk:
         _mount_disk(scratch)
     scratch.chmod(0o1777)

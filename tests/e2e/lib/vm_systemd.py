@@ -4,7 +4,7 @@ The guest's root is an overlay of this machine's files and an ext4 disk, which k
 writes across boots. A power cut kills QEMU, so the guest's page cache is lost.
 
 The first step runs before any other, and they depend on that one only. The name `hardened` selects the steps for
-`skiff install --hardened`, which need no other."""
+`skiff install --hardened`, which need no other, and `fleet` those for disk images, which have a machine of their own."""
 import contextlib
 import json
 import pathlib
@@ -27,12 +27,14 @@ for module in /modules/*; do /busybox insmod $module; done
 /busybox mount -t ext4 /dev/vda /disk
 /busybox mkdir -p /disk/upper /disk/work /disk/data
 /busybox mount -t overlay -o lowerdir=/host,upperdir=/disk/upper,workdir=/disk/work overlay /new
+/busybox mkdir -p /new/var/lib/skiff
+/busybox mount --bind /disk/data /new/var/lib/skiff
 if [ ! -e /disk/prepared ]; then
   /busybox cp /tests /new/prepare.sh && /busybox chroot /new /bin/sh -e /prepare.sh || /busybox poweroff -f
   /busybox touch /disk/prepared
   /busybox sync
 fi
-/busybox mount --bind /disk/data /new/var/lib/skiff
+[ -z "$build_only" ] || /busybox poweroff -f
 exec /busybox switch_root /new /lib/systemd/systemd
 """
 # None of the host's services start. A shell on the second serial port runs the test's commands.
@@ -98,20 +100,21 @@ def fetch_resolved():
 
 
 class Machine(vm.Machine):
-    def __init__(self):
+    def __init__(self, in_chroot=""):
+        """`in_chroot` is a script that completes the disk before the first boot. It finds files in $FILES."""
         super().__init__("journalctl -u 'skiff*' -n 30 -o cat")
         self.release = vm.fetch_kernel()
         (self.home / "root").mkdir()
-        prepare = PREPARE.format(kernel=vm.KERNEL, resolved=fetch_resolved())
+        prepare = PREPARE.format(kernel=vm.KERNEL, resolved=fetch_resolved()) + f"FILES={self.home}\n{in_chroot}"
         modules = [*vm.FIRST_MODULES, "virtio_blk", "crc32c_generic", "ext4"]
         (self.home / "initrd").write_bytes(vm.initramfs(self.home / "root", self.release, modules, INIT, prepare))
         vm.output("mke2fs", "-q", "-t", "ext4", self.home / "disk", "2G")
         docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
         releases.package(SKIFF, self.home / "package")
 
-    def boot(self, clock="utc", kernel_flags=""):
+    def boot(self, clock="utc", kernel_flags="", devices=()):
         self.start(
-            ["qemu-system-x86_64", *vm.ACCELERATION, "-rtc", f"base={clock}"],
+            ["qemu-system-x86_64", *vm.ACCELERATION, "-rtc", f"base={clock}", *devices],
             ["-serial", "chardev:shell"],
             vm.KERNEL / "boot" / f"vmlinuz-{self.release}",
             f"console=ttyS0 systemd.show_status=0 systemd.unit=multi-user.target {kernel_flags}",
@@ -511,6 +514,69 @@ def a_hardened_installation_starts_at_boot_and_is_removed():
     assert left == "/etc/skiff.yaml.d\n/var/lib/skiff\n", left
 
 
+APP = json.dumps(busybox_pod("app", "exec sleep 9999", container={"image": "local/box:1"}))
+BUILD_IMAGE = f"""mount -t proc proc /proc; mount -t tmpfs tmpfs /run; mount -t devtmpfs devtmpfs /dev
+https_proxy=http://builder.invalid $FILES/package/skiff-linux-amd64 install --no-start
+test ! -e /etc/skiff.env
+mkdir /var/lib/skiff/preload /var/lib/skiff/manifests
+cp $FILES/box.tar /var/lib/skiff/preload
+echo '{APP}' > /var/lib/skiff/manifests/app.json
+{INSTALLED} generalize
+"""
+identities = []
+
+
+def has_its_own_identity():
+    machine.until("skiff kubectl exec app -- true")
+    identity = machine.run(
+        """skiff kubectl get nodes -o name
+        cd /var/lib/skiff/pki; sha256sum ca.key service-account.key encryption.keys cluster-id"""
+    ).splitlines()
+    assert re.fullmatch(r"node/box-\w{8}", identity[0]) and len(identity) == 5, identity
+    assert not set(identity) & set(identities), identity
+    identities.extend(identity)
+
+
+def machines_from_an_image_that_was_built_in_a_chroot_differ():
+    global machine
+    if machine and machine.process:
+        machine.cut_power()
+    machine = Machine(BUILD_IMAGE)
+    with contextlib.suppress(AssertionError):  # it stops before its shell starts
+        machine.boot(kernel_flags="build_only=1")
+    machine.cut_power()
+    assert "The next start makes new keys" in text_of(machine.home / "console")
+    vm.output("cp", "--sparse=always", machine.home / "disk", machine.home / "image")
+    machine.boot()
+    has_its_own_identity()
+    machine.cut_power()
+    (machine.home / "image").rename(machine.home / "disk")
+    machine.boot()
+    has_its_own_identity()
+
+
+def a_machine_from_the_disk_of_one_that_has_run_differs_from_it():
+    machine.run("skiff kubectl create configmap private; rm /var/lib/skiff/preload/*; skiff generalize --yes")
+    machine.cut_power()
+    machine.boot(devices=["-device", "i6300esb"])
+    has_its_own_identity()
+    machine.run("skiff kubectl get configmap private 2>&1 | grep NotFound")
+
+
+def a_hardware_watchdog_resets_a_machine_whose_kernel_has_stopped():
+    guide = (ROOT / "docs/guides/unattended-nodes.md").read_text()
+    machine.run("modprobe i6300esb\n" + re.search(r"```\n(mkdir -p /etc/systemd.*?)```", guide, re.S)[1])
+    machine.until("journalctl -b | grep 'Using hardware watchdog'")
+    machine.shell.sendall(b"sync; echo 0 > /proc/sys/kernel/panic; echo c > /proc/sysrq-trigger\n")
+    machine.process.wait(600)  # QEMU ends at a reset
+    assert "Kernel panic" in text_of(machine.home / "console")
+
+
+FLEET_STEPS = [
+    machines_from_an_image_that_was_built_in_a_chroot_differ,
+    a_machine_from_the_disk_of_one_that_has_run_differs_from_it,
+    a_hardware_watchdog_resets_a_machine_whose_kernel_has_stopped,
+]
 HARDENED_STEPS = [
     a_hardened_installation_runs_pods,
     the_oom_killer_spares_both_services_but_not_their_containers,
@@ -543,11 +609,14 @@ STEPS = [
 
 def main(names):
     global machine
-    known = [step.__name__ for step in STEPS] + ["hardened"]
+    known = [step.__name__ for step in STEPS] + ["hardened", "fleet"]
     if not set(names) <= set(known):
         return "the steps are:\n  " + "\n  ".join(known)
+    if names == ["fleet"]:
+        return sandbox.run_steps(*FLEET_STEPS)
     machine = Machine()
     if names == ["hardened"]:
         return sandbox.run_steps(*HARDENED_STEPS)
     steps = STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names]
-    return sandbox.run_steps(*steps, *(HARDENED_STEPS if not names or "hardened" in names else []))
+    steps += HARDENED_STEPS if not names or "hardened" in names else []
+    return sandbox.run_steps(*steps, *(FLEET_STEPS if not names or "fleet" in names else []))

@@ -273,7 +273,12 @@ def test_an_interrupted_upgrade_is_rolled_back_at_the_next_start(home, api):
 
 
 def upgrade_and_kill_the_installer(api, version):
-    killed_at("connect", another_version(version), "install", number=2)  # the first is for the check of the keys
+    wrapper = pathlib.Path(f"killing-{version}/systemctl").absolute()
+    wrapper.parent.mkdir()
+    kill = f'[ "$1" != restart ] || kill -KILL $(pgrep -P $(cat {wrapper}.installer))'
+    write_script(wrapper, f'{shutil.which("systemctl")} "$@" || exit; {kill}')
+    command = f"echo $$ >{wrapper}.installer; PATH={wrapper.parent}:$PATH exec {another_version(version)} install"
+    assert run("sh", "-c", command, ok=False).returncode > 128
     wait_for("the confirmation", (DATA / "before-upgrade/confirmed").exists)
     api.wait("configmap", "kept")
 

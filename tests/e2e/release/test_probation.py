@@ -1,4 +1,4 @@
-"""An upgrade outlives its caller, and a new version that keeps failing is rolled back, under a real systemd."""
+"""An upgrade outlives its caller, and a new version that keeps failing or is unhealthy is rolled back, under a real systemd."""
 import pytest
 
 from common import text_of, wait_for
@@ -8,6 +8,7 @@ from systemd_machines import SystemdMachine
 
 pytestmark = pytest.mark.full
 LIGHT = "--disable network,proxy,dns,ingress"
+IMPATIENT = "--health-timeout 5s"
 PROBATION = "/var/lib/skiff/probation"
 WARNING = "was rolled back, because that version failed three times"
 
@@ -128,3 +129,74 @@ def test_an_upgrade_is_completed_although_the_cgroup_of_its_caller_is_killed(ser
     assert runs(server, "newest")
     server.shell(f"test -e {PROBATION} -a ! -e /var/lib/skiff/before-upgrade")
     server.override_service()
+
+
+def add_fault(machine, begin, end):
+    """From its next start on, the service has a fault unless its binary is the one that is installed now."""
+    script = machine.home / "fault"
+    script.write_text(f"if cmp -s {INSTALLED} {machine.home}/good; then {end}; else {begin}; fi; true")
+    machine.shell(f"cp {INSTALLED} good")
+    machine.override_service(f"ExecStartPre=sh {script}")
+
+
+def reject(ports):
+    rule = f"meta l4proto {{ tcp, udp }} th dport {ports} reject"
+    return f"nft 'table ip fault {{ chain in {{ type filter hook input priority -10; {rule}; }}; }}'"
+
+
+def failed_upgrade(machine):
+    command = f"cp {INSTALLED} old; cp old new; echo >> new; ./new install {IMPATIENT} 2>&1 || echo status $?"
+    output = machine.shell(command)
+    assert "rolled back to the previous version\nstatus 1" in output and runs(machine, "old"), output
+    return output
+
+
+class TestHealth:
+    @pytest.fixture(scope="class")
+    def box(self):
+        box = SystemdMachine("box")
+        box.shell("skiff install")
+        return box
+
+    @pytest.fixture(scope="class")
+    def worker(self, box):
+        worker = SystemdMachine("worker")
+        worker.shell(f"skiff install --agent -- {LIGHT} {box.join_flags()}")
+        return worker
+
+    def test_a_version_without_dns_fails_its_installation(self, box):
+        add_fault(box, reject(53), "nft delete table ip fault")
+        assert "cannot reach cluster DNS" in failed_upgrade(box)
+        wait_for("the warning", lambda: "that version was unhealthy (pods on" in box.shell("skiff status"))
+        box.override_service()
+
+    def test_a_version_that_stops_serving_later_is_rolled_back_with_all_writes(self, box):
+        box.shell(reject(53))  # not the fault of the new version
+        add_fault(box, "true", "nft delete table ip fault")
+        upgrade(box, IMPATIENT)
+        box.api().create(manifest("ConfigMap", "acknowledged"))
+        box.shell(reject(6443))
+        wait_for("the previous version", lambda: runs(box, "old"), 120)
+        box.api().wait("configmap", "acknowledged")
+        box.override_service()
+
+    def test_no_rollback_by_health_after_a_change_of_the_settings(self, box):
+        upgrade(box, IMPATIENT)
+        box.shell(f"echo '# edited' >> /etc/skiff.yaml; {reject(53)}")
+        wait_for("the refusal", lambda: "the settings have changed since" in text_of(box.home / "log"), 120)
+        box.shell(f"nft delete table ip fault; cmp new {INSTALLED}")
+        box.api().wait("node", "box")
+
+    def test_an_agent_that_starts_no_containers_is_rolled_back(self, worker):
+        place = "/var/lib/skiff/runtime/containers"
+        add_fault(worker, f"mountpoint {place} || mount -t tmpfs -o nr_inodes=1 full {place}", f"umount {place}")
+        assert "failed to run a test pod" in failed_upgrade(worker)
+        worker.override_service()
+
+    def test_an_agent_whose_servers_are_away_keeps_the_new_version(self, box, worker):
+        upgrade(worker, f"{IMPATIENT} -- --log-level debug")
+        box.shell("systemctl stop skiff")
+        wait_for("four checks", lambda: text_of(worker.home / "log").count("failed to check the node") >= 4, 120)
+        box.shell("systemctl start skiff")
+        box.api().wait("node", "box")
+        assert runs(worker, "new")

@@ -24,3 +24,15 @@ def test_the_previous_release_is_installed_without_a_quorum():
     first.shell(f"systemctl restart skiff; cmp bin/skiff {INSTALLED}")
     for server in others:
         server.shell(f"{INSTALLED}.previous install; skiff kubectl get configmap kept")
+
+
+@pytest.mark.full
+def test_an_upgrade_is_kept_if_the_quorum_was_lost_before():
+    first, second = SystemdMachine("four"), SystemdMachine("five")
+    first.shell("skiff install -- --disable kubelet --cluster-init")
+    second.shell(f"skiff install -- --disable kubelet {first.join_flags()}; systemctl stop skiff")
+    output = first.shell("cp bin/skiff new; echo >> new; ./new install 2>&1 || echo status $?", seconds=240)
+    assert "the new version is installed and runs" in output and "status 1" in output, output
+    second.shell("systemctl start skiff")
+    first.api().wait("namespace", "default")
+    first.shell(f"cmp new {INSTALLED}; test -e /var/lib/skiff/probation/pending")

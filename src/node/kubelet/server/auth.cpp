@@ -42,8 +42,13 @@ bool is_path_under(std::string_view path, std::string_view prefix) {
   return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
 
-// `skiff image` on an agent uses the node's certificate. The name in it is not enough, because a
-// machine that was replaced still has a certificate with that name.
+// On an agent, `skiff image` and the health check of an upgrade use the node's certificate.
+bool is_for_own_machine(std::string_view path) {
+  return is_image_path(path) || is_path_under(path, "/test-pods");
+}
+
+// The name in it is not enough, because a machine that was replaced still has a certificate with
+// that name.
 bool is_own_certificate(const http::ClientCertificate& certificate, const Options& options) {
   const auto node_certificate = pki::Certificate::from_pem(options.client_identity.certificate_pem);
   return node_certificate && node_certificate->der() == certificate.der;
@@ -99,7 +104,7 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
                        is_layer_path(request->path);
     if ((layer && contains(groups, "system:nodes")) || contains(groups, "system:masters") ||
         contains(names, certificate->common_name) ||
-        (is_image_path(request->path) && is_own_certificate(*certificate, options_))) {
+        (is_for_own_machine(request->path) && is_own_certificate(*certificate, options_))) {
       co_return Result<void>();
     }
   }
