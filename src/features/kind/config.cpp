@@ -101,6 +101,20 @@ static void json_fields(api::JsonFields& f, Config& config) {
   f("containerdConfigPatchesJSON6902", config.containerd_json_patches);
 }
 
+// Replaces the IPv4 defaults of the subnets that `given` omits.
+static void default_subnets(Networking& networking, const api::Value& given) {
+  const auto set = [&](std::string& subnet, const char* field, const char* ipv6) {
+    if (!given[field].as_string().empty()) {
+      networking.has_subnets = true;
+      return;
+    }
+    if (networking.ip_family == "ipv6") subnet = ipv6;
+    if (networking.ip_family == "dual") subnet += std::string(",") + ipv6;
+  };
+  set(networking.pod_subnet, "podSubnet", "fd00:10:244::/56");
+  set(networking.service_subnet, "serviceSubnet", "fd00:10:96::/112");
+}
+
 Result<Config> parse_config(std::string_view text) {
   SKIFF_TRY(const auto decoded, api::decode_config(text, api::ConfigFormat::parse(kClusterShape)));
   if (!decoded.document.has("apiVersion") || !decoded.document.has("kind")) {
@@ -110,6 +124,7 @@ Result<Config> parse_config(std::string_view text) {
   config.has_name = !decoded.document["name"].as_string().empty();
   config.has_nodes = !decoded.document["nodes"].empty();
   if (config.nodes.empty()) config.nodes.emplace_back();
+  default_subnets(config.networking, decoded.document["networking"]);
   return config;
 }
 

@@ -54,6 +54,7 @@ struct Networking {
   std::string api_server_address = "127.0.0.1";
   std::string pod_subnet = "10.244.0.0/16";
   std::string service_subnet = "10.96.0.0/16";
+  bool has_subnets = false;  // false: the file leaves both to the default
   bool disable_default_cni = false;
   std::string kube_proxy_mode = "iptables";
   std::optional<std::vector<std::string>> dns_search;

@@ -125,10 +125,7 @@ void translate_networking(Value& document, Translation& out) {
                                                             {"dnsDomain", "cluster-domain"}};
   for (const auto& [field, flag] : kFlags) {
     const std::optional<std::string> text = take_text(document, {"networking", field});
-    if (!text) continue;
-    out.flags[flag] = *text;
-    if (text->find(':') != text->npos)
-      out.findings.refuse(fmt::format("networking.{}", field), "local clusters have only IPv4");
+    if (text) out.flags[flag] = *text;
   }
   const Value names = take(document, {"apiServer", "certSANs"}, Value::Type::array);
   for (const Value& name : names.items())

@@ -45,10 +45,13 @@ std::optional<api::Release> release_of_nodes(const Config& config, Findings& fin
   return out;
 }
 
+// A port on 127.0.0.1 is also open on ::1.
+std::string listen_address(const std::string& text) { return text == "::1" ? "127.0.0.1" : text; }
+
 Result<void> check_ipv4(const std::string& text) {
   const auto address = netlink::IpAddress::parse(text);
   if (address && !address->v6) return {};
-  return bad_request("expected an IPv4 address");
+  return bad_request("expected an IPv4 address or ::1");
 }
 
 // 0 and -1 both mean any free port.
@@ -58,7 +61,8 @@ Result<std::uint16_t> host_port_number(std::int32_t number) {
 }
 
 Result<localcluster::PortMapping> translate_port(const ExtraPort& port, Role role) {
-  localcluster::PortMapping out{port.listen_address.empty() ? "0.0.0.0" : port.listen_address};
+  localcluster::PortMapping out{port.listen_address.empty() ? "0.0.0.0"
+                                                            : listen_address(port.listen_address)};
   SKIFF_CHECK(annotate(check_ipv4(out.address), "listenAddress"));
   SKIFF_TRY(out.host, annotate(host_port_number(port.host_port), "hostPort"));
   if (port.container_port < 1 || port.container_port > UINT16_MAX)
@@ -140,16 +144,23 @@ void translate_nodes(const Config& config, Translation& out) {
 
 // The subnets and the proxy mode are part of kubeadm's documents.
 void translate_network(const Networking& networking, Translation& out) {
-  if (networking.ip_family != "ipv4")
-    out.findings.refuse("networking.ipFamily " + networking.ip_family,
-                        "local clusters have only IPv4");
+  const std::string& family = networking.ip_family;
+  if (family != "ipv4" && family != "ipv6" && family != "dual")
+    out.findings.refuse("networking.ipFamily " + family, "expected ipv4, ipv6 or dual");
+  for (const auto& [field, subnet] : {std::pair("podSubnet", networking.pod_subnet),
+                                      std::pair("serviceSubnet", networking.service_subnet)}) {
+    const auto ranges = netlink::Ranges::parse(subnet);  // finish_flags() reports an error
+    if (!ranges || family == "dual" || !ranges->of(family == "ipv4")) continue;
+    out.findings.refuse(fmt::format("networking.{} {}", field, subnet),
+                        "expected one range of the ipFamily " + family);
+  }
   if (networking.disable_default_cni) out.flags["pod-network"] = "cni";
   out.settings.conventions.search_domains = networking.dns_search;
   for (const std::string& domain : networking.dns_search.value_or(std::vector<std::string>())) {
     if (domain.empty() || domain.find_first_of(" \t\r\n") != domain.npos)
       out.findings.refuse("networking.dnsSearch", "expected domain names");
   }
-  const std::string& address = networking.api_server_address;
+  const std::string address = listen_address(networking.api_server_address);
   out.findings.check("networking.apiServerAddress", check_ipv4(address));
   out.settings.address = address;
   if (address != "127.0.0.1") out.settings.conventions.kubeconfig_host = address;
@@ -205,11 +216,18 @@ Result<localcluster::ClusterDescription> translate(Config config,
   for (api::Value& document : documents.nodes)
     translate_node_configuration(std::move(document), documents.kubelet, ++number, out);
   translate_containerd(config, out);
+  const Networking& networking = config.networking;
+  const bool chooses_ranges = networking.has_subnets ||
+                              out.flags["cluster-cidr"] != networking.pod_subnet ||
+                              out.flags["service-cidr"] != networking.service_subnet;
   finish_flags(out);
   SKIFF_CHECK(out.findings.result());
-  return localcluster::ClusterDescription{config.name, std::move(out.settings),
+  return localcluster::ClusterDescription{config.name,
+                                          std::move(out.settings),
                                           *port == 0 ? std::nullopt : std::optional(*port),
-                                          out.findings.warnings(), config.has_nodes};
+                                          out.findings.warnings(),
+                                          config.has_nodes,
+                                          chooses_ranges};
 }
 
 }  // namespace skiff::kind

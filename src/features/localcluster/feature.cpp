@@ -27,6 +27,8 @@ class LocalClusterFeature final : public Feature {
         {"down", down_main, Command::Section::local_clusters, "delete a local cluster"},
         {"save", save_main, Command::Section::local_clusters,
          "save a local cluster with its volumes and images"},
+        {"saves", saves_main, Command::Section::local_clusters,
+         "list, keep, export or delete named saves"},
         {"reset", reset_main, Command::Section::local_clusters,
          "return a local cluster to its saved state"},
         {"clone", clone_main, Command::Section::local_clusters,

@@ -45,9 +45,9 @@ std::string respond_with(std::string_view query, const std::vector<netlink::IpAd
   response.authoritative = true;
   if (addresses.empty()) response.rcode = Rcode::no_such_name;
   for (const netlink::IpAddress& address : addresses) {
-    if (address.v6 || parsed->question.type != type::a) continue;
-    response.answer.push_back(
-        {parsed->question.name, type::a, kClassIn, kRelayTtlSeconds, record_data(address)});
+    if (parsed->question.type != (address.v6 ? type::aaaa : type::a)) continue;
+    response.answer.push_back({parsed->question.name, parsed->question.type, kClassIn,
+                               kRelayTtlSeconds, record_data(address)});
   }
   return encode(response);
 }
@@ -58,7 +58,8 @@ std::string replace_address(std::string response, const netlink::IpAddress& from
   if (!message) return response;
   bool changed = false;
   for (Record& record : message->answer) {
-    if (record.type != type::a || record.data != record_data(from)) continue;
+    if (record.type != (from.v6 ? type::aaaa : type::a) || record.data != record_data(from))
+      continue;
     record.data = record_data(to);
     changed = true;
   }

@@ -1,7 +1,5 @@
 """Called as `kind`, skiff runs the scripts and configurations that were written for kind."""
 import json
-import os
-import shlex
 import shutil
 import socket
 
@@ -12,7 +10,7 @@ import debian
 from api import Api
 from common import wait_equal, wait_for
 from images import Registry, busybox_rootfs, docker_archive
-from local_clusters import LocalUser, fetch
+from local_clusters import KindUser, fetch
 from manifests import BUSYBOX, busybox_pod, manifest
 
 pytestmark = pytest.mark.long
@@ -51,26 +49,6 @@ NO_MKDIR = {
     "defaultAction": "SCMP_ACT_ALLOW",
     "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}],
 }
-
-
-class KindUser(LocalUser):
-    def __init__(self, *args):
-        super().__init__(*args)
-        os.link(self.binary, self.home / "kind")  # with a symbolic link, the executable would keep its name
-
-    def kind(self, line, **options):
-        return self.run(self.home / "kind", *shlex.split(line), **options)
-
-    def kind_refused(self, line, **options):
-        done = self.kind(line, ok=False, **options)
-        assert (done.returncode, done.stdout) == (1, ""), done
-        return done.stderr
-
-    def kubeconfig(self):
-        return yaml.safe_load(self.config.read_text())
-
-    def kind_api(self, name):
-        return Api.from_kubeconfig(self.config, f"kind-{name}")
 
 
 @pytest.fixture(scope="module")

@@ -11,21 +11,13 @@ from common import run, sh, wait_for
 from local_clusters import LocalUser, fetch
 from manifests import PORT, busybox_pod, demo_pod, manifest, service
 from networks import EXTERNAL, NODE, add_uplink, connects, exchange
-from pods import start_pods
+from pods import python_pod, start_pods
 
 pytestmark = pytest.mark.long
 UID = 12357
 NETWORKING = "networking.k8s.io/v1"
 IS_DEFAULT = "ingressclass.kubernetes.io/is-default-class"
-HOST_PATHS = [name for name in ("usr", "lib", "lib64") if os.path.exists(f"/{name}")]
 ECHO = "import socket; s = socket.socket(2, 2); s.bind(('', 8080))\nwhile True: s.sendto(*s.recvfrom(65535))"
-
-
-def python_pod(name, script="sleep 1000", **spec):
-    """Has BusyBox in /bin, and the host's Python."""
-    mounts = [{"name": path, "mountPath": f"/{path}"} for path in HOST_PATHS]
-    volumes = [{"name": path, "hostPath": {"path": f"/{path}"}} for path in HOST_PATHS]
-    return busybox_pod(name, script, {"volumeMounts": mounts}, {"labels": {"app": name}}, volumes=volumes, **spec)
 
 
 def python(api, program):
@@ -241,7 +233,6 @@ class TestRoot(Clusters):
         answers(node_ip(api, "node-2"), 30500, "a")
         answers(node_ip(api, "node-2"), 81, "hp")
         answers(node_ip(user.api("two"), "node-1"), 30500, "other")
-        answers_inside(api, node_ip(user.api("two"), "node-1"), 30500, "other")
 
     def test_the_link_carries_only_the_hosts_own_connections(self, api, external):
         node = node_ip(api, "node-1")

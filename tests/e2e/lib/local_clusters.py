@@ -8,6 +8,7 @@ import shutil
 import subprocess
 
 import pytest
+import yaml
 
 import images
 import sandbox
@@ -124,6 +125,26 @@ class LocalUser:
         images.docker_archive(archive, name, command, layers=[images.busybox_rootfs(), *layers], **settings)
         self.skiff("image import", archive)
         return name
+
+
+class KindUser(LocalUser):
+    def __init__(self, *args):
+        super().__init__(*args)
+        os.link(self.binary, self.home / "kind")  # with a symbolic link, the executable would keep its name
+
+    def kind(self, line, **options):
+        return self.run(self.home / "kind", *shlex.split(line), **options)
+
+    def kind_refused(self, line, **options):
+        done = self.kind(line, ok=False, **options)
+        assert (done.returncode, done.stdout) == (1, ""), done
+        return done.stderr
+
+    def kubeconfig(self):
+        return yaml.safe_load(self.config.read_text())
+
+    def kind_api(self, name):
+        return Api.from_kubeconfig(self.config, f"kind-{name}")
 
 
 def request(port, path="/", method="GET", body=None, address="127.0.0.1", **headers):

@@ -159,3 +159,11 @@ def fake_systemctl(directory):
         'grep -qs slow "$0.down" && sleep 7; test -e "$0.down" && echo stopping || echo running',
     )
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
+
+
+def python_pod(name, script="sleep 1000", **spec):
+    """Has BusyBox in /bin, and the host's Python."""
+    paths = [name for name in ("usr", "lib", "lib64") if os.path.exists(f"/{name}")]
+    mounts = [{"name": path, "mountPath": f"/{path}"} for path in paths]
+    volumes = [{"name": path, "hostPath": {"path": f"/{path}"}} for path in paths]
+    return busybox_pod(name, script, {"volumeMounts": mounts}, {"labels": {"app": name}}, volumes=volumes, **spec)

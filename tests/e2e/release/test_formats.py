@@ -208,7 +208,8 @@ def test_the_local_cluster_of_every_supported_version_starts(recordings, source)
             user.skiff("up kept")
         if source == "save":
             user.kubectl("delete secret kept")
-            user.skiff("reset kept --yes")
+            for line in "reset kept --yes", "save kept --as named --keep", "down kept --yes", "up kept --from named":
+                user.skiff(line)
         assert run_with_volumes(user, "cat /claim/file /image/file /secret/file") == "claim\nimage\nsecret"
         user.kubectl("rollout status deployment/web")
         user.skiff("down kept --yes")

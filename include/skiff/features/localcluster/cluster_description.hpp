@@ -19,6 +19,7 @@ struct ClusterDescription {
   std::optional<std::uint16_t> port;  // of the API server; unset: the first free one
   std::vector<std::string> warnings;  // one line each, printed before the cluster starts
   bool lists_nodes = true;            // false: the number of nodes is a default
+  bool chooses_ranges = true;         // false: the pod and Service CIDRs are defaults
 };
 
 // A Feature that also derives from this class lets `skiff up -f` read the files of another tool.
@@ -46,7 +47,7 @@ Result<void> create_cluster(ClusterDescription description, const std::string& k
                             Duration wait, std::FILE* output);
 
 // The URL of the API server on the first node, which containers and the pods of other clusters
-// reach. Fails unless the cluster runs, and the host has a route to it.
+// reach. Fails unless the cluster runs, and has a network or a route from the host.
 Result<std::string> node_api_url(const LocalCluster& cluster);
 
 // Stops the cluster, and deletes its files and its kubeconfig entries without asking. Under sudo,

@@ -1,5 +1,6 @@
 // Local clusters created by `skiff up`. Each has a name and a directory, which holds all of its
-// state while it is stopped, except for the image layers in CLUSTERS/.image-cache.
+// state while it is stopped, except for the image layers in CLUSTERS/.image-cache, and its named
+// saves in CLUSTERS/.save-NAME.
 //
 //   CLUSTERS/NAME/cluster.yaml   its settings (`LocalClusterSettings`)
 //                 lock           held by its supervisor process
@@ -155,6 +156,7 @@ struct LocalClusterSettings {
   std::vector<NodeLabel> labels;
   std::vector<PublishedPort> publish;
   std::vector<AllowedPort> allow_host_ports;
+  std::string network;  // the user's clusters with the same one reach each other; "": none
   std::vector<NodeMount> mounts;
   std::vector<std::string> server_flags;  // each "--NAME=VALUE"
   // The registry ports of the clusters that this is a copy of. Its image names contain them.

@@ -26,7 +26,8 @@ namespace skiff::localcluster {
 
 inline constexpr const char* kBridge = "machines";
 inline constexpr int kMaxMachines = 250;
-// Only for a supervisor and the processes that it forks; see cluster_network().
+// In the nodes' first IP family. Only for a supervisor and the processes that it forks; see
+// cluster_network().
 std::string machine_address(int number);
 // Pods reach the ports of the host's loopback interface that the user allows under this name.
 inline constexpr const char* kHostName = "host.skiff.internal";
@@ -34,7 +35,7 @@ inline constexpr const char* kHostAddress = "10.41.1.1";
 
 // A message between supervisor and namespace init: fields, with optional file descriptors.
 //
-//   to init         socket tcp|udp         request a socket in the inner network
+//   to init         socket KIND            request a socket in the inner network
 //                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
 //                                          start a machine; GROUPS are cgroup files to write "0" to
 //                   route BALANCER MACHINE send a load balancer's traffic to a machine, by numbers
@@ -42,14 +43,16 @@ inline constexpr const char* kHostAddress = "10.41.1.1";
 //                   shutdown               shut all machines down gracefully
 //   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
 //                                          the packet socket of syn_gate.hpp, and the UDP,
-//                                          conntrack and ping sockets of datagram_egress.hpp
-//                   socket tcp|udp + descriptor
+//                                          conntrack and ping sockets of datagram_egress.hpp; one
+//                                          message for each of bridge_networks()
+//                   socket KIND + descriptor, which is missing after a failure
 //                   ended NAME             the machine has exited, or failed to start
 //                   failed WHY             the namespace init could not start
 struct InitMessage {
   std::vector<std::string> fields;
   std::vector<int> descriptors;
 };
+inline constexpr std::size_t kEgressSocketCount = 7;  // of "ready"
 Result<void> send_init_message(int fd, const InitMessage& message);
 // Fails with unavailable if a non-blocking socket has no message, and with canceled if the peer has
 // exited.

@@ -1,4 +1,4 @@
-// For a program that relays DNS queries, and answers or corrects a few itself. IPv4 only.
+// For a program that relays DNS queries, and answers or corrects a few itself.
 #pragma once
 
 #include <map>

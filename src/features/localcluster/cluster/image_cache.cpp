@@ -207,8 +207,9 @@ Result<int> cache_main(cmdutil::CommandLine& line) {
       "usage: skiff cache status         show the size of the image cache\n"
       "       skiff cache prune          remove the layers that no cluster or save uses\n"
       "       skiff cache limit SIZE     keep at most SIZE of such layers (default 10Gi)\n"
-      "       skiff cache export FILE    write the cache to a file, such as for the next CI run\n"
-      "       skiff cache import FILE    add the layers of a file that you trust\n\n"
+      "       skiff cache export FILE    write it and the kept saves to a file, such as for the "
+      "next CI run\n"
+      "       skiff cache import FILE    add the layers and saves of a file that you trust\n\n"
       "The cache holds the image layers of all your local clusters, and outlives them.\n";
   SKIFF_TRY(
       const auto words,

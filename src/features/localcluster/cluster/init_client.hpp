@@ -5,14 +5,25 @@
 #include <boost/asio/ip/udp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <functional>
+#include <map>
 #include <string>
 #include <vector>
 
+#include "network/socket_kind.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/relay.hpp"
 
 namespace skiff::localcluster {
+
+// The sockets on the bridge for one IP family. Each belongs to the class that serves it.
+struct EgressSockets {
+  bool v6 = false;
+  int tcp = -1;  // SO_ORIGINAL_DST gives each connection's destination
+  int dns_tcp = -1, dns_udp = -1;
+  int syns = -1;
+  int udp = -1, conntrack = -1, pings = -1;
+};
 
 class InitClient {
  public:
@@ -25,6 +36,8 @@ class InitClient {
   // in `group`, which must end before *this.
   Task<Result<void>> start(TaskGroup& group);
 
+  // Returns an unconnected socket inside the cluster's network.
+  Task<Result<UniqueFd>> open_socket(SocketKind kind);
   // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Task<Result<asio::ip::udp::socket>> connect_udp(std::string address, std::uint16_t port);
@@ -36,27 +49,18 @@ class InitClient {
   // Starts a graceful shutdown of every machine.
   Result<void> shut_down_machines();
 
-  // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
-  int egress_listener() const noexcept { return listeners_[0]; }
-  int dns_tcp_listener() const noexcept { return listeners_[1]; }
-  int dns_udp_socket() const noexcept { return listeners_[2]; }
-  int syn_socket() const noexcept { return listeners_[3]; }
-  int udp_egress_socket() const noexcept { return listeners_[4]; }
-  int conntrack_socket() const noexcept { return listeners_[5]; }
-  int ping_socket() const noexcept { return listeners_[6]; }
+  const std::vector<EgressSockets>& egress_sockets() const noexcept { return egress_sockets_; }
   pid_t pid() const noexcept { return init_.pid; }
 
  private:
   Task<void> read_messages();
-  Task<Result<int>> request_socket(bool udp);
 
   Env env_;
   InitProcess init_;
   std::function<void(const std::string& name)> on_exit_;
   asio::posix::stream_descriptor control_;
-  Channel<int> tcp_sockets_;
-  Channel<int> udp_sockets_;
-  std::vector<int> listeners_ = std::vector(7, -1);
+  std::map<std::string, Channel<int>> sockets_;  // by SocketKind::name(); -1 for a failure
+  std::vector<EgressSockets> egress_sockets_;
 };
 
 }  // namespace skiff::localcluster

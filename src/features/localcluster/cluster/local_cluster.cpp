@@ -292,6 +292,7 @@ static void json_fields(api::JsonFields& f, LocalClusterSettings& s) {
   f.omit_empty("labels", s.labels);
   f.omit_empty("publish", s.publish);
   f.omit_empty("allowHostPorts", s.allow_host_ports);
+  f.omit_empty("network", s.network);
   f.omit_empty("originalRegistryPorts", s.original_registry_ports);
   f.omit_empty("mounts", s.mounts);
   f.omit_empty("serverFlags", s.server_flags);

@@ -11,6 +11,7 @@
 #include <set>
 
 #include "cluster/image_cache.hpp"
+#include "cluster/named_save.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -136,6 +137,7 @@ Result<void> remove_cluster(const LocalCluster& cluster) {
   }
   if (ec) return errno_error(ec.value(), "failed to read " + cluster.directory());
   set_marker(cluster, kDeletingMarker);
+  SKIFF_CHECK(release_named_saves(cluster));
   paths.push_back(cluster.file(kDeletingMarker));
   for (const std::string& path : paths) SKIFF_CHECK(remove_cluster_files(path));
   SKIFF_CHECK(remove_cluster_files(cluster.file(LocalCluster::kSettingsFile)));

@@ -23,6 +23,9 @@ Result<void> add_description(UpArguments& a, ClusterDescription description) {
   a.given.insert("labels");
   if (is_unset("share-home")) to.share_home = from.share_home;
   if (description.port && is_unset("port")) to.port = *description.port;
+  const auto is_range = [](const std::string& flag) { return flag.find("-cidr=") != flag.npos; };
+  a.has_default_ranges =
+      !description.chooses_ranges && std::ranges::none_of(to.server_flags, is_range);
   to.node_settings = std::move(from.node_settings);
   to.conventions = std::move(from.conventions);
   if (is_unset("address")) to.address = from.address;
@@ -89,7 +92,7 @@ Result<void> create_cluster(ClusterDescription description, const std::string& k
   SKIFF_TRY(const auto options, server::parse_server_options(a.values.server_flags));
   // With a CNI plugin, no node is ready before the caller has installed it.
   if (wait > usual && !options.node.cluster.uses_cni()) a.wait = wait;
-  SKIFF_CHECK(bring_up(a));
+  SKIFF_CHECK(run_up(std::move(a)));
   return {};
 }
 

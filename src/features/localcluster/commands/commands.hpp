@@ -15,6 +15,7 @@ Result<int> stop_main(cmdutil::CommandLine& line);
 Result<int> start_main(cmdutil::CommandLine& line);
 Result<int> down_main(cmdutil::CommandLine& line);
 Result<int> save_main(cmdutil::CommandLine& line);
+Result<int> saves_main(cmdutil::CommandLine& line);
 Result<int> reset_main(cmdutil::CommandLine& line);
 Result<int> clone_main(cmdutil::CommandLine& line);
 Result<int> export_main(cmdutil::CommandLine& line);

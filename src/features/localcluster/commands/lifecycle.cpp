@@ -8,6 +8,7 @@
 #include <set>
 
 #include "cluster/manager.hpp"
+#include "cluster/named_save.hpp"
 #include "cluster/operations.hpp"
 #include "cluster/staging.hpp"
 #include "commands/commands.hpp"
@@ -229,6 +230,8 @@ Result<void> confirm_down(const Selection& selection) {
     SKIFF_CHECK(check_may_delete(cluster));
     const std::string target = name_and_directory(cluster);
     targets.push_back(has_save(cluster) ? target + " and its saved state" : target);
+    for (const std::string& save : dependent_saves(cluster))
+      targets.push_back(fmt::format("its save \"{}\"", save));
   }
   if (targets.empty() || selection.yes) return {};
   return cmdutil::confirm_deletion(join(targets, " and ") + ", with all volumes");

@@ -27,6 +27,7 @@
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/local_path_class.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
+#include "skiff/features/localcluster/cluster_description.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/features/localcluster/delegation.hpp"
 #include "skiff/features/localcluster/file_systems.hpp"
@@ -313,6 +314,8 @@ void print_next_steps(std::FILE* out, const LocalCluster& cluster,
              "Services: http://NAME.NAMESPACE.svc.localhost{}    or: skiff connect -- COMMAND\n",
              port.address.substr(port.address.find(':')));
   }
+  if (const auto url = node_api_url(cluster); url && !settings.network.empty())
+    print_to(out, "API server for the clusters of the network {}: {}\n", settings.network, *url);
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cmdutil::sudo_user() ? "sudo " : "";
   if (!cmdutil::getenv_or_empty("SKIFF_CLUSTERS").empty()) {
@@ -361,6 +364,7 @@ Result<void> restore_settings(const LocalCluster& cluster, LocalClusterSettings 
   if (supervisor == 0) return cluster.save(before);
   SKIFF_TRY(LocalClusterSettings running, cluster.settings());
   running.allow_host_ports = std::move(before.allow_host_ports);
+  running.network = std::move(before.network);
   SKIFF_CHECK(cluster.save(running));
   ::kill(supervisor, SIGHUP);
   return {};
@@ -469,7 +473,7 @@ Result<int> bring_up(const UpArguments& requested, const ClusterLock* held) {
 
 Result<int> up_main(cmdutil::CommandLine& line) {
   SKIFF_TRY(const UpArguments requested, parse_up_arguments(line));
-  return bring_up(requested);
+  return run_up(requested);
 }
 
 }  // namespace skiff::localcluster

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "cluster/named_save.hpp"
 #include "commands/cluster_formats.hpp"
 #include "nodes/host_files.hpp"
 #include "nodes/node_config.hpp"
@@ -19,6 +20,7 @@
 #include "skiff/lib/linux/netlink.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -32,6 +34,12 @@ Result<std::string> parse_listen_address(std::string_view text) {
   return std::string(text);
 }
 
+Result<std::string> parse_network_name(std::string_view text) {
+  if (text.empty() || text == "none") return std::string();
+  if (LocalCluster::named(std::string(text))) return std::string(text);
+  return bad_request("expected at most 40 characters from a-z, 0-9, - and .");
+}
+
 Result<std::string> parse_host_path(std::string_view text) {
   const std::string path(text);
   if (path.empty()) return path;
@@ -39,6 +47,10 @@ Result<std::string> parse_host_path(std::string_view text) {
   return fs::absolute(path.starts_with("~/") ? cmdutil::user_home() + path.substr(1) : path, ec)
       .lexically_normal()
       .string();
+}
+
+Result<std::string> parse_save_source(std::string_view text) {
+  return names_a_file(text) ? parse_host_path(text) : std::string(text);
 }
 
 Result<NodeMount> parse_existing_mount(std::string_view text) {
@@ -59,6 +71,20 @@ Result<std::string> parse_image_source(std::string_view text) {
   return path;
 }
 
+// Those that matter only when a cluster is created.
+void add_creation_flags(cmdutil::Flags& f, UpArguments& a) {
+  f.add("from", &a.from, "SAVE|FILE",
+        "create the cluster from a named save or an exported file, whose path has a dot or a slash "
+        "(default for a new cluster: $SKIFF_FROM_SAVE)",
+        parse_save_source);
+  f.add("allow-host-paths", &a.allow_host_paths, "",
+        "with --from, let the pods of a file be privileged, and keep the files of its nodes");
+  f.add(
+      "ip-family", &a.ip_family, "FAMILY",
+      "IP family of pods, Services and nodes: ipv4 (default), ipv6 or dual; only for a new cluster",
+      cmdutil::OneOf({"ipv4", "ipv6", "dual"}));
+}
+
 // The flags without a variable are server flags, which normalize_arguments() passes on.
 void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
   LocalClusterSettings& v = a.values;
@@ -68,6 +94,7 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         'f');
   f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default {})",
         cmdutil::Between<std::int64_t>{1, kMaxMachines}, 'n');
+  add_creation_flags(f, a);
   f.add("labels", &v.labels, "NODE:KEY=VALUE,...", "node labels, such as node-2:zone=b");
   f.add("node-size", &v.node_sizes, "[NODE:]RESOURCE=QUANTITY,...",
         "cpu and memory of all nodes or of one, such as cpu=2,node-2:memory=4Gi (default: the "
@@ -88,6 +115,11 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses");
   f.add("allow-host-ports", &v.allow_host_ports, "PORT,...",
         "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
+  f.add("network", &v.network, "NAME",
+        "let your clusters with this NAME reach each other; none leaves it (default for a new "
+        "cluster: "
+        "$SKIFF_NETWORK, or else none)",
+        parse_network_name);
   f.add("mounts", &v.mounts, "SOURCE[:TARGET[:MODE]],...",
         "host paths to share with all nodes; MODE is ro, or squash to let every user write as you",
         parse_existing_mount);
@@ -255,6 +287,7 @@ void reset_omitted(LocalClusterSettings& s, const UpArguments& requested) {
   if (!s.shares_home_unasked()) s.share_home = defaults.share_home;
   s.publish.clear();
   s.allow_host_ports.clear();
+  s.network.clear();
   // A mount in a shared home directory hides or protects a part of it.
   const bool shares_home = requested.values.share_home != HomeSharing::none;
   std::erase_if(s.mounts, [&](const NodeMount& mount) {
@@ -273,6 +306,35 @@ void reset_omitted(LocalClusterSettings& s, const UpArguments& requested) {
   if (kept.empty()) return;
   print_err("warning: keeping {}, which {} omits; set a value to change that\n", join(kept, ", "),
             requested.file);
+}
+
+// Adds the ranges of `family` that the server flags lack. A Node's pod ranges cannot change.
+Result<void> choose_ip_family(LocalClusterSettings& s, const LocalClusterSettings* existing,
+                              const std::string& family) {
+  if (existing == nullptr && (family == "ipv6" || family == "dual")) {
+    daemon::ClusterSettings ipv4, ipv6;
+    ipv6.default_to_ipv6();
+    const auto flag = [&](const char* name,
+                          const netlink::Ranges daemon::ClusterSettings::*ranges) {
+      const std::string first = family == "dual" ? (ipv4.*ranges).to_string() + "," : "";
+      return fmt::format("--{}={}{}", name, first, (ipv6.*ranges).to_string());
+    };
+    SKIFF_TRY(s.server_flags,
+              merge_server_flags({flag("cluster-cidr", &daemon::ClusterSettings::cluster_cidr),
+                                  flag("service-cidr", &daemon::ClusterSettings::service_cidr)},
+                                 s.server_flags));
+  }
+  SKIFF_TRY(const std::string actual, ip_family_of(s.server_flags));
+  const bool is_as_asked = family.empty() || family == actual;
+  if (existing == nullptr) {
+    if (is_as_asked) return {};
+    return bad_request(fmt::format("--ip-family {}: --cluster-cidr is {}", family, actual));
+  }
+  SKIFF_TRY(const std::string before, ip_family_of(existing->server_flags));
+  if (is_as_asked && actual == before) return {};
+  return bad_request(fmt::format(
+      "the cluster's IP family is {}, and cannot be changed; delete it and create it again",
+      before));
 }
 
 // Version 0.2.0 recorded its default like a choice. The record of a running cluster stays true.
@@ -303,6 +365,22 @@ void end_unasked_logins(const LocalCluster& cluster, LocalClusterSettings& s) {
 }
 
 }  // namespace
+
+Result<std::string> ip_family_of(const std::vector<std::string>& flags) {
+  SKIFF_TRY(const auto options, server::parse_server_options(flags));
+  const std::vector<Prefix>& pods = options.node.cluster.cluster_cidr.list;
+  return std::string(pods.size() > 1 ? "dual" : pods.front().address.v6 ? "ipv6" : "ipv4");
+}
+
+Result<int> run_up(UpArguments requested) {
+  SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(requested.name));
+  if (!requested.given.contains("from") && !cluster.exists()) {
+    SKIFF_TRY(requested.from, parse_save_source(cmdutil::getenv_or_empty("SKIFF_FROM_SAVE")));
+  }
+  if (!requested.from.empty()) return start_from_save(std::move(requested));
+  if (requested.allow_host_paths) return bad_request("--allow-host-paths needs --from");
+  return bring_up(requested);
+}
 
 Result<UpArguments> parse_up_arguments(cmdutil::CommandLine& line) {
   UpArguments a;
@@ -358,6 +436,11 @@ Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
   if (is_set("address")) s.address = v.address;
   if (is_set("publish")) s.publish = v.publish;
   if (is_set("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
+  if (is_set("network")) s.network = v.network;
+  if (!is_set("network") && (!cluster.exists() || requested.is_new_copy)) {
+    SKIFF_TRY(s.network, annotate(parse_network_name(cmdutil::getenv_or_empty("SKIFF_NETWORK")),
+                                  "SKIFF_NETWORK"));
+  }
   if (is_set("mounts")) s.mounts = v.mounts;
   if (is_set("share-home")) s.share_home = v.share_home;
   s.share_home_chosen |= is_set("share-home");
@@ -376,6 +459,7 @@ Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
   SKIFF_CHECK(check_nodes_exist("--labels", s.labels, s.nodes));
   withhold_unshared(before, s);
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
+  SKIFF_CHECK(choose_ip_family(s, cluster.exists() ? &before : nullptr, requested.ip_family));
   SKIFF_CHECK(check_server_flags(s.server_flags));
   if (cluster.supervisor() == 0) {
     SKIFF_CHECK(check_ports(s, requested));

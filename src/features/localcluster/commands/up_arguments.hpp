@@ -17,7 +17,11 @@ namespace skiff::localcluster {
 struct UpArguments {
   std::string name = "default";
   std::string kubeconfig;
-  std::string file;  // what it omits is reset, unless that could give access or lose data
+  std::string file;       // what it omits is reset, unless that could give access or lose data
+  std::string ip_family;  // ipv4, ipv6 or dual; "": as the server flags say
+  std::string from;       // the name of a save, or the absolute path of an exported file
+  bool allow_host_paths = false;
+  bool has_default_ranges = false;  // the CIDRs in the server flags are another tool's defaults
   bool yes = false;
   bool image_cache = true;
   bool create = true;            // false: fail if the cluster does not exist
@@ -41,6 +45,15 @@ Result<std::string> name_in_cluster_file(std::string_view path);
 // would have to be restarted.
 Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
                                           const UpArguments& requested);
+
+// The value of --ip-family that describes the pods of a cluster with these server flags.
+Result<std::string> ip_family_of(const std::vector<std::string>& flags);
+
+// Acts as `skiff up`: start_from_save() if --from or $SKIFF_FROM_SAVE applies, and else bring_up().
+Result<int> run_up(UpArguments requested);
+
+// Creates the cluster from `requested.from`. In saves/start_from_save.cpp.
+Result<int> start_from_save(UpArguments requested);
 
 // Creates, starts or updates the cluster. Returns the exit code 0. In up.cpp.
 // Takes the ClusterLock, unless the caller has it in `held`.

@@ -10,17 +10,19 @@
 #include <map>
 
 #include "cluster/init_client.hpp"
-#include "skiff/lib/base/ip_address.hpp"
+#include "egress/ip_packet.hpp"
+#include "egress/peers.hpp"
 #include "skiff/lib/base/shares.hpp"
 
 namespace skiff::localcluster {
 
 // Opens a socket that receives the unfragmented ICMP echo requests that arrive on `interface`.
-Result<UniqueFd> open_ping_socket(const char* interface);
+Result<UniqueFd> open_ping_socket(const char* interface, bool v6);
 
 class DatagramEgress {
  public:
-  DatagramEgress(Env env, const InitClient& init_client);
+  // For one IP family. `peers` outlives this.
+  DatagramEgress(Env env, const EgressSockets& sockets, Peers& peers);
   void start();
   Task<void> stop();  // before the destructor
 
@@ -34,21 +36,26 @@ class DatagramEgress {
 
   Task<void> serve_udp();
   Task<void> serve_pings();
-  // Returns the flow of `key` to `to`, or a new one on the socket of `open`. Null after a failure.
-  FlowPtr flow_for(const Key& key, const Endpoint& to, UniqueFd (*open)(Flow&));
+  // Returns the flow of `key` to `to`, which may be a new one.
+  FlowPtr flow_for(const Key& key, const Endpoint& to);
+  // Opens the socket of a new flow, and sends what waits for it.
+  Task<bool> connect(Key key, FlowPtr flow);
+  UniqueFd open_echo_socket(Flow& flow);
   Task<void> run_flow(Key key, FlowPtr flow);
   Task<void> wait_until_idle(FlowPtr flow);
   Task<void> return_replies(Key key, FlowPtr flow);
   void return_echo(const Key& key, const Flow& flow, std::string_view reply);
 
   Env env_;
+  Peers& peers_;
   asio::ip::udp::socket udp_;
   UniqueFd conntrack_;
-  asio::posix::stream_descriptor pings_;
+  PacketSocket pings_;
   Shares shares_;  // by destination, because nodes masquerade their pods
   std::map<Key, FlowPtr> flows_;
   std::string buffer_;  // holds nothing across a suspension
   bool stopping_ = false;
+  bool reported_ping_failure_ = false;
   TaskGroup tasks_;
 };
 

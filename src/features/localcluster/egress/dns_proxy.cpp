@@ -11,11 +11,11 @@ constexpr Duration kDnsIdleTimeout = 10s;
 
 }  // namespace
 
-DnsProxy::DnsProxy(Env env, const InitClient& init_client)
+DnsProxy::DnsProxy(Env env, const EgressSockets& sockets)
     : env_(env),
       relay_(env),
-      listener_(env.executor, asio::ip::tcp::v4(), init_client.dns_tcp_listener()),
-      socket_(env.executor, asio::ip::udp::v4(), init_client.dns_udp_socket()),
+      listener_(env.executor, in_family<asio::ip::tcp>(sockets.v6), sockets.dns_tcp),
+      socket_(env.executor, in_family<asio::ip::udp>(sockets.v6), sockets.dns_udp),
       queries_(kMaxQueries, Shares::WhenLargest::refuse) {}
 
 void DnsProxy::start(TaskGroup& tasks) {

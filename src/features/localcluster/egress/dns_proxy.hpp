@@ -13,7 +13,7 @@ namespace skiff::localcluster {
 // Use only on the strand of `env`.
 class DnsProxy {
  public:
-  DnsProxy(Env env, const InitClient& init_client);
+  DnsProxy(Env env, const EgressSockets& sockets);
   // Runs in `tasks`, which is joined before the destructor.
   void start(TaskGroup& tasks);
 

@@ -18,19 +18,20 @@ constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones m
 
 // Returns the connection's original destination, before it was redirected here.
 std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
-  sockaddr_in in{};
-  socklen_t size = sizeof in;
-  if (::getsockopt(socket.native_handle(), SOL_IP, SO_ORIGINAL_DST, &in, &size) != 0) {
+  boost::system::error_code ec;
+  tcp::endpoint to = socket.local_endpoint(ec);
+  const int level = to.address().is_v6() ? SOL_IPV6 : SOL_IP;  // the option has one number in both
+  auto size = static_cast<socklen_t>(to.size());
+  if (ec || ::getsockopt(socket.native_handle(), level, SO_ORIGINAL_DST, to.data(), &size) != 0)
     return std::nullopt;
-  }
-  return tcp::endpoint(asio::ip::address_v4(ntohl(in.sin_addr.s_addr)), ntohs(in.sin_port));
+  return to;
 }
 
 // In the container image, the ports of owner_ports.hpp are also open on the container's addresses.
 // The kernel selects the destination itself as the source of a packet to one of those. If that
 // cannot be checked, the result is true, and a connection to another address fails.
 bool is_container_address(const Executor& executor, const tcp::endpoint& to) {
-  if (to.address().is_loopback() || !in_container_image()) return false;
+  if (to.address().is_v6() || to.address().is_loopback() || !in_container_image()) return false;
   udp::socket probe(executor);
   boost::system::error_code ec;
   probe.connect(udp::endpoint(to.address(), to.port()), ec);
@@ -39,13 +40,14 @@ bool is_container_address(const Executor& executor, const tcp::endpoint& to) {
 
 }  // namespace
 
-EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwarder& forwarder,
-                         std::uint16_t registry_port)
+EgressProxy::EgressProxy(Env env, const EgressSockets& sockets, Peers& peers,
+                         const PortForwarder& forwarder, std::uint16_t registry_port)
     : env_(env),
+      peers_(peers),
       forwarder_(forwarder),
-      dns_(env, init_client),
-      egress_listener_(env.executor, tcp::v4(), init_client.egress_listener()),
-      gate_(env.executor, init_client.syn_socket()),
+      dns_(env, sockets),
+      egress_listener_(env.executor, in_family<tcp>(sockets.v6), sockets.tcp),
+      gate_(env.executor, sockets.syns),
       registry_port_(registry_port),
       handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
       admitted_(env.executor),
@@ -110,12 +112,10 @@ Task<void> EgressProxy::expire_handshakes() {
 }
 
 Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
-  const std::string address = to.address().to_string();
-  // No node serves this port of a load balancer, and the host would send it back.
-  if (cluster_network().range().contains(IpAddress::v4(to.address().to_v4().to_uint())))
-    co_return std::nullopt;
+  const IpAddress address = from_asio(to.address());
+  const bool to_host = address == host_address(address.v6);
+  if (!to_host && !is_outside(address)) co_return std::nullopt;
   std::optional<tcp::endpoint> forwarded;
-  const bool to_host = address == kHostAddress;
   if (to_host && !host_ports_.contains(to.port()) &&
       std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
     to.port(registry_port_);
@@ -136,15 +136,16 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   } else if (to_host) {
     candidates.emplace_back(asio::ip::address_v4::loopback(), to.port());
     candidates.emplace_back(asio::ip::address_v6::loopback(), to.port());
-  } else if (!to.address().is_loopback() && !to.address().is_unspecified()) {
+  } else {
     candidates.push_back(to);
   }
   for (const tcp::endpoint& candidate : candidates) {
-    TcpSocket outside(env_.executor);
+    auto opened = co_await peers_.open_socket(from_asio(candidate.address()), Transport::tcp);
+    if (!opened || stopping_) break;
+    TcpSocket outside(env_.executor, candidate.protocol(), opened->release());
     boost::system::error_code ec;
     if (to_registry || is_container_address(env_.executor, candidate)) {
-      outside.open(candidate.protocol(), ec);
-      if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
+      outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
       if (ec) break;
     }
     co_await outside.async_connect(candidate, error_into(ec));

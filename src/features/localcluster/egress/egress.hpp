@@ -7,6 +7,7 @@
 
 #include "cluster/init_client.hpp"
 #include "egress/dns_proxy.hpp"
+#include "egress/peers.hpp"
 #include "egress/syn_gate.hpp"
 #include "ports/port_forwarding.hpp"
 #include "skiff/lib/base/shares.hpp"
@@ -15,8 +16,9 @@ namespace skiff::localcluster {
 
 class EgressProxy {
  public:
-  // `forwarder` outlives this. Its ports lead back into the cluster, so pods may always use them.
-  EgressProxy(Env env, const InitClient& init_client, const PortForwarder& forwarder,
+  // For one IP family. `peers` and `forwarder` outlive this. The forwarder's ports lead back into
+  // the cluster, so pods may always use them.
+  EgressProxy(Env env, const EgressSockets& sockets, Peers& peers, const PortForwarder& forwarder,
               std::uint16_t registry_port);
   void start();
   Task<void> stop();  // before the destructor
@@ -41,6 +43,7 @@ class EgressProxy {
   Task<void> accept();
 
   Env env_;
+  Peers& peers_;
   const PortForwarder& forwarder_;
   DnsProxy dns_;
   bool stopping_ = false;

@@ -7,36 +7,21 @@
 // needs neither a TUN device nor nfnetlink_queue, which some kernels lack.
 #pragma once
 
-#include <linux/filter.h>
-#include <linux/if_packet.h>
-
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/posix/stream_descriptor.hpp>
-#include <span>
-#include <string>
 
-#include "skiff/lib/base/task.hpp"
-#include "skiff/lib/base/unique_fd.hpp"
+#include "egress/ip_packet.hpp"
 
 namespace skiff::localcluster {
 
-inline constexpr int kLoopbackIndex = 1;  // in every network namespace
-
-// RFC 1071, in network order.
-std::uint16_t internet_checksum(std::string_view bytes, std::uint32_t sum = 0);
-
-// Opens a socket that receives the IPv4 packets that arrive on `interface` and that the filter
-// `code` accepts. Needs CAP_NET_RAW.
-Result<UniqueFd> open_packet_socket(const char* interface, std::span<sock_filter> code);
-// The same for SYN packets.
-Result<UniqueFd> open_syn_socket(const char* interface);
+// Opens a socket that receives the SYN packets of a family that arrive on `interface`.
+Result<UniqueFd> open_syn_socket(const char* interface, bool v6);
 
 class SynGate {
  public:
   struct Syn {
     asio::ip::tcp::endpoint from;
     asio::ip::tcp::endpoint to;
-    std::string packet;  // IPv4 and TCP headers
+    IpPacket packet;  // without data
     sockaddr_ll sender{};
   };
 
@@ -50,8 +35,7 @@ class SynGate {
   void refuse(const Syn& syn);
 
  private:
-  void send(const std::string& packet, const sockaddr_ll& to);
-  asio::posix::stream_descriptor socket_;
+  PacketSocket socket_;
 };
 
 }  // namespace skiff::localcluster

@@ -30,10 +30,10 @@ http::Connector connector_inside(InitClient* network, const LocalClusterSettings
                                  const http::Url& url) {
   const auto address = netlink::IpAddress::parse(url.host);
   const auto flags = server::parse_server_options(settings.server_flags);
-  if (!address || address->v6 || !flags) return nullptr;
+  if (!address || !flags) return nullptr;
   const auto& ranges = flags->node.cluster;
-  if (!cluster_network().range().contains(*address) && !ranges.cluster_cidr.contains(*address) &&
-      !ranges.service_cidr.contains(*address)) {
+  if (!cluster_network(address->v6).range().contains(*address) &&
+      !ranges.cluster_cidr.contains(*address) && !ranges.service_cidr.contains(*address)) {
     return nullptr;
   }
   return std::bind_front(connect_inside, network, url);

@@ -1,5 +1,6 @@
 #include "network/cluster_network.hpp"
 
+#include <net/if.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
@@ -8,14 +9,24 @@
 
 #include "skiff/api/wellknown/local_addresses.hpp"
 #include "skiff/features/localcluster/cluster_description.hpp"
+#include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
+#include "skiff/program/server/options.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
-std::optional<ClusterNetwork> claimed_network;
+std::vector<ClusterNetwork> claimed_networks;
+
+IpAddress ipv6_form(const IpAddress& ipv4) {
+  static const IpAddress first = *IpAddress::parse("fd00:41::");
+  IpAddress out = first;
+  out.bytes[7] = ipv4.bytes[2];
+  out.bytes[15] = ipv4.bytes[3];
+  return out;
+}
 
 int recorded_network(const std::string& directory) {
   const std::string text = files::read_or_empty(directory + "/" + kNetworkRecordFile);
@@ -24,13 +35,16 @@ int recorded_network(const std::string& directory) {
 
 // All users of a network namespace share its abstract socket names, and the kernel frees a name
 // however its holder ends. The result is empty if another process has it.
-Result<UniqueFd> lock_network(int number) {
-  const std::string name = fmt::format("skiff-network-{}", number);
+Result<UniqueFd> lock_network(const ClusterNetwork& network) {
+  const std::string name = network.reservation_name();
   sockaddr_un address{.sun_family = AF_UNIX};
   name.copy(address.sun_path + 1, name.size());
   const auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + name.size());
   UniqueFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  if (fd && ::bind(fd.get(), reinterpret_cast<sockaddr*>(&address), size) == 0) return fd;
+  if (fd && ::bind(fd.get(), reinterpret_cast<sockaddr*>(&address), size) == 0 &&
+      ::listen(fd.get(), SOMAXCONN) == 0) {
+    return fd;
+  }
   if (errno == EADDRINUSE) return UniqueFd();
   return errno_error(errno, "failed to reserve addresses for the cluster");
 }
@@ -48,8 +62,8 @@ std::vector<ClusterNetwork> rank_networks(int own, const std::vector<std::string
   std::vector<ClusterNetwork> out;
   for (int n = ClusterNetwork::kFirst; n <= ClusterNetwork::kLast; ++n) out.push_back({n});
   std::ranges::stable_sort(out, {}, [&](const ClusterNetwork& network) {
-    const Prefix range = network.range();
     const auto overlaps = std::ranges::count_if(routes, [&](const Prefix& route) {
+      const Prefix range = ClusterNetwork{network.number, route.address.v6}.range();
       return route.contains(range.address) || range.contains(route.address);
     });
     return std::tuple(overlaps, network.number != own, recorded.contains(network.number));
@@ -59,22 +73,34 @@ std::vector<ClusterNetwork> rank_networks(int own, const std::vector<std::string
 
 }  // namespace
 
-Prefix ClusterNetwork::range() const { return {address(0), wellknown::kLocalNetworkLength}; }
+std::optional<ClusterNetwork> ClusterNetwork::containing(const IpAddress& address) {
+  const ClusterNetwork network{address.bytes[address.v6 ? 7 : 2] / 2, address.v6};
+  if (network.number < kFirst || !network.range().contains(address)) return std::nullopt;
+  return network;
+}
+
+Prefix ClusterNetwork::range() const { return prefix(0, wellknown::kLocalNetworkLength, 63); }
+
+bool ClusterNetwork::has_host_link() const {
+  return ::if_nametoindex(host_link_name().c_str()) != 0;
+}
 
 IpAddress ClusterNetwork::address(int offset) const {
   static const std::uint32_t first = Prefix::parse(wellknown::kLocalNetworks)->address.v4_value();
   constexpr int kSize = 1 << (32 - wellknown::kLocalNetworkLength);
-  return IpAddress::v4(first + static_cast<std::uint32_t>(number * kSize + offset));
+  const auto ipv4 = IpAddress::v4(first + static_cast<std::uint32_t>(number * kSize + offset));
+  return v6 ? ipv6_form(ipv4) : ipv4;
 }
 
 Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSettings& settings,
                                const std::vector<std::string>& directories) {
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
   const int own = recorded_network(cluster.directory());
   // The members of a Raft group find each other by their addresses.
   const bool is_fixed = own != 0 && settings.servers() > 1;
   for (const ClusterNetwork& network : rank_networks(own, directories)) {
     if (is_fixed && network.number != own) continue;
-    SKIFF_TRY(UniqueFd lock, lock_network(network.number));
+    SKIFF_TRY(UniqueFd lock, lock_network(network));
     if (!lock && is_fixed) {
       return unavailable(
           fmt::format("failed to reserve {} for the cluster's servers: another local cluster has "
@@ -86,7 +112,8 @@ Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSe
       SKIFF_CHECK(files::write_private(cluster.file(kNetworkRecordFile),
                                        fmt::format("{}\n", network.number)));
     }
-    claimed_network = network;
+    for (const Prefix& pods : options.node.cluster.cluster_cidr.list)
+      claimed_networks.push_back({network.number, pods.address.v6});
     return lock;
   }
   return unavailable(
@@ -94,19 +121,49 @@ Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSe
                   ClusterNetwork::kLast));
 }
 
-const ClusterNetwork& cluster_network() {
-  SKIFF_ENSURE(claimed_network.has_value(), "only a supervisor knows its cluster's addresses");
-  return *claimed_network;
+ClusterNetwork cluster_network(bool v6) { return {node_networks().front().number, v6}; }
+
+const std::vector<ClusterNetwork>& node_networks() {
+  SKIFF_ENSURE(!claimed_networks.empty(), "only a supervisor knows its cluster's addresses");
+  return claimed_networks;
+}
+
+std::vector<ClusterNetwork> bridge_networks() {
+  if (std::ranges::none_of(node_networks(), &ClusterNetwork::v6)) return {cluster_network()};
+  return {cluster_network(), cluster_network(true)};
+}
+
+IpAddress host_address(bool v6) {
+  static const IpAddress ipv4 = *IpAddress::parse(kHostAddress);
+  return v6 ? ipv6_form(ipv4) : ipv4;
+}
+
+IpAddress loopback_address(bool v6) { return *IpAddress::parse(v6 ? "::1" : "127.0.0.1"); }
+
+Result<void> enable_ipv6(std::string_view link) {
+  for (const char* name : {"accept_dad", "accept_ra", "disable_ipv6"}) {
+    const auto set = netlink::write_sysctl(fmt::format("net/ipv6/conf/{}/{}", link, name), "0");
+    if (!set && set.error().code == Code::not_found)
+      return unavailable("the cluster needs IPv6, which this kernel was started without");
+    SKIFF_CHECK(set);
+  }
+  return {};
 }
 
 Result<std::string> node_api_url(const LocalCluster& cluster) {
   SKIFF_CHECK(cluster.require_running());  // another cluster may have the addresses otherwise
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
-  const ClusterNetwork network{recorded_network(cluster.directory())};
-  SKIFF_TRY(auto route, netlink::Route::open());
-  if (!route.link(network.host_link_name()))
-    return bad_request("the host has a route to the nodes only if root has created the cluster");
-  return fmt::format("https://{}:{}", network.machine(1).to_string(), settings.port);
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
+  const ClusterNetwork network{recorded_network(cluster.directory()),
+                               options.node.cluster.cluster_cidr.list.front().address.v6};
+  if (settings.network.empty() && !network.has_host_link()) {
+    return bad_request(fmt::format(
+        "nothing reaches the nodes from outside: the host has a route to them only if root has "
+        "created the cluster; for other clusters, set SKIFF_NETWORK or run skiff up {} --network "
+        "NAME",
+        cluster.name()));
+  }
+  return "https://" + join_host_port(network.machine(1).to_string(), settings.port);
 }
 
 std::vector<Prefix> host_routes() {

@@ -4,6 +4,8 @@
 //
 //   10.41.2N.0/24     the machines' bridge: machine M has the Mth address, the namespace init .254
 //   10.41.2N+1.0/24   load balancers, and at its end the link to the host (host_link.hpp)
+//
+// A cluster with IPv6 also has fd00:41:0:X::Y for each of its addresses 10.41.X.Y.
 #pragma once
 
 #include <fmt/format.h>
@@ -31,18 +33,28 @@ struct ClusterNetwork {
   static constexpr int kMaxBalancers = 250;
 
   int number = kFirst;
+  bool v6 = false;  // the family of the addresses below
+
+  // The one that would have `address`, whether or not a cluster has claimed it.
+  static std::optional<ClusterNetwork> containing(const IpAddress& address);
 
   Prefix range() const;
-  Prefix machines() const { return {range().address, 24}; }
+  Prefix machines() const { return prefix(0, 24, 64); }
   IpAddress machine(int n) const { return address(n); }
   IpAddress bridge() const { return address(254); }
   IpAddress balancer(int n) const { return address(256 + n); }
   std::string host_link_name() const { return fmt::format("{}{}", kHostLinkPrefix, number); }
-  Prefix host_end_of_link() const { return {address(256 + 253), 30}; }
-  Prefix inner_end_of_link() const { return {address(256 + 254), 30}; }
+  bool has_host_link() const;
+  Prefix host_end_of_link() const { return prefix(256 + 253, 30, 126); }
+  Prefix inner_end_of_link() const { return prefix(256 + 254, 30, 126); }
+  // Of the abstract socket that the supervisor listens on.
+  std::string reservation_name() const { return fmt::format("skiff-network-{}", number); }
 
  private:
   IpAddress address(int offset) const;
+  Prefix prefix(int offset, std::uint8_t ipv4_length, std::uint8_t ipv6_length) const {
+    return {address(offset), v6 ? ipv6_length : ipv4_length};
+  }
 };
 
 // Chooses the addresses of `cluster`, which stay its own while the result is open. `directories`
@@ -51,7 +63,20 @@ Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSe
                                const std::vector<std::string>& directories);
 
 // What claim_network() has chosen. A supervisor and the processes that it forks serve one cluster.
-const ClusterNetwork& cluster_network();
+ClusterNetwork cluster_network(bool v6 = false);
+// Those of the IP families that pods and Nodes have, in their order.
+const std::vector<ClusterNetwork>& node_networks();
+// Those that the machines have: IPv4 in any case, as in kind, and then IPv6 if the pods have it.
+std::vector<ClusterNetwork> bridge_networks();
+
+// kHostAddress, or its IPv6 form.
+IpAddress host_address(bool v6);
+// What that stands for on the host.
+IpAddress loopback_address(bool v6);
+
+// Enables IPv6 on a link of the caller's network namespace that is still down. Its addresses work
+// at once, and it ignores router advertisements.
+Result<void> enable_ipv6(std::string_view link);
 
 // The destinations of the host's routes, other than default routes and those to local clusters.
 std::vector<Prefix> host_routes();

@@ -1,6 +1,8 @@
 #include "network/host_link.hpp"
 
 #include <fcntl.h>
+#include <netinet/icmp6.h>
+#include <netinet/ip6.h>
 
 #include "network/cluster_network.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -18,16 +20,32 @@ nft::Rule& match_inner_link(nft::Rule& rule, nft::Meta direction, nft::Compare o
   return rule.meta(direction, nft::Reg{0}).compare(op, nft::Reg{0}, name);
 }
 
-// The link carries only the host's own connections to the cluster's addresses.
-Result<void> restrict_inner_link(const std::string& netns_path) {
+// It takes the place of ARP. No router forwards these messages with this hop limit.
+nft::Rule accept_neighbor_discovery() {
   using nft::Compare;
-  const nft::IpHeader ip;
   const nft::Reg reg{0};
-  const ClusterNetwork& network = cluster_network();
+  nft::Rule rule;
+  rule.meta(nft::Meta::l4proto, reg)
+      .compare(Compare::eq, reg, netlink::Bytes{IPPROTO_ICMPV6})
+      .payload(nft::Base::network, offsetof(ip6_hdr, ip6_hlim), 1, reg)
+      .compare(Compare::eq, reg, netlink::Bytes{UINT8_MAX})
+      .payload(nft::Base::transport, offsetof(icmp6_hdr, icmp6_type), 1, reg)
+      .compare(Compare::gte, reg, netlink::Bytes{ND_NEIGHBOR_SOLICIT})
+      .compare(Compare::lte, reg, netlink::Bytes{ND_NEIGHBOR_ADVERT})
+      .verdict({nft::Verdict::Type::accept, ""});
+  return rule;
+}
+
+// The link carries only the host's own connections to the cluster's addresses.
+Result<void> restrict_inner_link(const std::string& netns_path, const ClusterNetwork& network) {
+  using nft::Compare;
+  const nft::IpHeader ip = nft::ip_header(network.v6);
+  const nft::Reg reg{0};
   nft::Batch batch(ip.family, "skiff-host-link");
   batch.add_table();
   const auto drop = [&](const char* chain, nft::Hook hook, nft::Rule& rule) {
     batch.add_chain(chain, nft::BaseChain{"filter", hook, nft::kPriorityFilter});
+    if (network.v6) batch.add_rule(chain, accept_neighbor_discovery());
     batch.add_rule(chain, rule.verdict({nft::Verdict::Type::drop, ""}));
   };
   nft::Rule from_neighbors;  // of a host that forwards packets
@@ -58,7 +76,9 @@ Result<void> enable_forwarding() {
     SKIFF_CHECK(netlink::write_sysctl(fmt::format("net/ipv4/conf/{}/send_redirects", link), "0"));
   for (const char* link : {kInnerLink, kBridge})
     SKIFF_CHECK(netlink::write_sysctl(fmt::format("net/ipv4/conf/{}/forwarding", link), "1"));
-  return {};
+  if (!bridge_networks().back().v6) return {};
+  SKIFF_CHECK(enable_ipv6(kInnerLink));
+  return netlink::write_sysctl("net/ipv6/conf/all/forwarding", "1");
 }
 
 Result<void> bring_link_up(netlink::Route& route, int link, const Prefix& address) {
@@ -69,13 +89,14 @@ Result<void> bring_link_up(netlink::Route& route, int link, const Prefix& addres
 }  // namespace
 
 Result<std::unique_ptr<HostLink>> HostLink::create(pid_t init) {
-  const ClusterNetwork& network = cluster_network();
   const std::string path = fmt::format("/proc/{}/ns/net", init);
   const UniqueFd netns(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!netns) return errno_error(errno, "failed to open " + path);
-  SKIFF_CHECK(restrict_inner_link(path));
-  const netlink::VethPair veth{
-      .name = network.host_link_name(), .peer_name = kInnerLink, .peer_netns = netns.get()};
+  for (const ClusterNetwork& network : bridge_networks())
+    SKIFF_CHECK(restrict_inner_link(path, network));
+  const netlink::VethPair veth{.name = cluster_network().host_link_name(),
+                               .peer_name = kInnerLink,
+                               .peer_netns = netns.get()};
   SKIFF_TRY(auto host, netlink::Route::open());
   // The kernel removes the link of a killed supervisor only after a delay.
   if (const auto old = host.link(veth.name)) SKIFF_CHECK(host.delete_link(old->index));
@@ -85,11 +106,14 @@ Result<std::unique_ptr<HostLink>> HostLink::create(pid_t init) {
   SKIFF_TRY(auto inside, netlink::Route::open(path));
   SKIFF_TRY(const netlink::Link inner, inside.link(kInnerLink));
   SKIFF_CHECK(netlink::in_netns(path, enable_forwarding));
-  SKIFF_CHECK(bring_link_up(inside, inner.index, network.inner_end_of_link()));
-  SKIFF_CHECK(bring_link_up(link->host_, outer.index, network.host_end_of_link()));
-  SKIFF_CHECK(link->host_.add_route({.destination = network.range(),
-                                     .gateway = network.inner_end_of_link().address,
-                                     .interface = outer.index}));
+  if (bridge_networks().back().v6) SKIFF_CHECK(enable_ipv6(veth.name));
+  for (const ClusterNetwork& network : bridge_networks()) {
+    SKIFF_CHECK(bring_link_up(inside, inner.index, network.inner_end_of_link()));
+    SKIFF_CHECK(bring_link_up(link->host_, outer.index, network.host_end_of_link()));
+    SKIFF_CHECK(link->host_.add_route({.destination = network.range(),
+                                       .gateway = network.inner_end_of_link().address,
+                                       .interface = outer.index}));
+  }
   return link;
 }
 

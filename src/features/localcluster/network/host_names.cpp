@@ -29,6 +29,13 @@ dns::HostAddresses read_hosts_file() {
   return dns::parse_hosts_file(files::read_or_empty(kHostsFile, kMaxBytes));
 }
 
+// Those of kHostName.
+std::vector<IpAddress> relayed_host_addresses() {
+  std::vector<IpAddress> out;
+  for (const ClusterNetwork& network : bridge_networks()) out.push_back(host_address(network.v6));
+  return out;
+}
+
 std::vector<IpAddress> host_ipv4_addresses() {
   std::vector<IpAddress> out;
   auto route = netlink::Route::open();
@@ -46,7 +53,7 @@ std::vector<std::pair<Prefix, std::string>> known_destinations() {
   for (const Prefix& route : host_routes())
     out.emplace_back(route, "the route to " + route.to_string());
   const auto add = [&](const IpAddress& address, const std::string& description) {
-    if (!address.v6) out.emplace_back(Prefix{address, 32}, description);
+    out.emplace_back(host_prefix(address), description);
   };
   for (const IpAddress& address : host_ipv4_addresses())
     add(address, "this machine's address " + address.to_string());
@@ -68,16 +75,17 @@ std::vector<std::string> host_search_domains() {
 }
 
 std::vector<IpAddress> HostNames::addresses_of(const std::string& name) const {
-  const IpAddress host = *IpAddress::parse(kHostAddress);
-  if (name == kHostName || name.ends_with(".localhost")) return {host};
+  const std::vector<IpAddress> host = relayed_host_addresses();
+  if (name == kHostName || name.ends_with(".localhost")) return host;
   const auto found = hosts_.find(name);
-  if (found == hosts_.end() && name == kDockerHostName && !is_in_container()) return {host};
+  if (found == hosts_.end() && name == kDockerHostName && !is_in_container()) return host;
   if (found == hosts_.end() || name == "localhost") return {};
   std::vector<IpAddress> out;
   for (const IpAddress& listed : found->second) {
     const bool of_host = listed.loopback() && !wellknown::is_loopback_form(listed);
-    const IpAddress address = of_host ? host : listed;
-    if (std::ranges::count(out, address) == 0) out.push_back(address);
+    for (const IpAddress& address : of_host ? host : std::vector{listed}) {
+      if (std::ranges::count(out, address) == 0) out.push_back(address);
+    }
   }
   return out;
 }
@@ -106,15 +114,16 @@ std::optional<std::string> HostNames::answer(std::string_view query) {
 }
 
 std::string HostNames::translate(std::string_view query, std::string response) {
-  const IpAddress host = *IpAddress::parse(kHostAddress);
   if (dns::queried_name(query) == kDockerHostName && !dns::name_exists(response))
-    return dns::respond_with(query, {host});
-  return dns::replace_address(std::move(response), *IpAddress::parse("127.0.0.1"), host);
+    return dns::respond_with(query, relayed_host_addresses());
+  for (const IpAddress& host : relayed_host_addresses())
+    response = dns::replace_address(std::move(response), loopback_address(host.v6), host);
+  return response;
 }
 
 Result<void> update_node_resolv_conf(const LocalCluster& cluster,
                                      const LocalClusterSettings& settings) {
-  std::string text = "nameserver " + cluster_network().bridge().to_string() + "\n";
+  std::string text = "nameserver " + node_networks().front().bridge().to_string() + "\n";
   const auto domains = settings.conventions.search_domains.value_or(host_search_domains());
   if (!domains.empty()) text += "search " + join(domains, " ") + "\n";
   const std::string path = cluster.file(kNodeResolvConf);
@@ -123,7 +132,8 @@ Result<void> update_node_resolv_conf(const LocalCluster& cluster,
 }
 
 std::vector<std::string> api_server_names(const LocalClusterSettings& settings) {
-  std::vector<std::string> out = {kHostName, kHostAddress};
+  std::vector<std::string> out = {kHostName};
+  for (const IpAddress& address : relayed_host_addresses()) out.push_back(address.to_string());
   if (settings.address == "127.0.0.1") return out;
   if (settings.address != "0.0.0.0") {
     out.push_back(settings.address);

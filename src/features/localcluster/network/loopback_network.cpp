@@ -82,10 +82,10 @@ class LoopbackNetwork final : public network::PodNetwork {
 
 }  // namespace
 
-std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network,
-                                                           const IpAddress& address) {
-  return std::make_unique<LoopbackNetwork>(env, network,
-                                           network_of({address, wellknown::kLocalNetworkLength}));
+std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network) {
+  Prefix range = *Prefix::parse(wellknown::kLocalNetworks);
+  range.address = wellknown::loopback_form(range.address);
+  return std::make_unique<LoopbackNetwork>(env, network, range);
 }
 
 }  // namespace skiff::localcluster

@@ -1,5 +1,5 @@
-// Lets the pods of a rootless local cluster use the loopback addresses that its API shows
-// (skiff/api/wellknown/local_addresses.hpp), whichever network attaches them.
+// Lets the pods of a rootless local cluster use the loopback addresses that its API and those of
+// its peers show (skiff/api/wellknown/local_addresses.hpp), whichever network attaches them.
 #pragma once
 
 #include <memory>
@@ -9,8 +9,7 @@
 
 namespace skiff::localcluster {
 
-// `address` is any of those addresses. `network` outlives the result.
-std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network,
-                                                           const IpAddress& address);
+// `network` outlives the result.
+std::unique_ptr<network::PodNetwork> make_loopback_network(Env env, network::PodNetwork& network);
 
 }  // namespace skiff::localcluster

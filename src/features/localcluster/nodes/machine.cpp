@@ -129,9 +129,10 @@ std::map<std::string, std::string> plan_etc(const LocalCluster& cluster,
     if (auto text = files::read(path)) out[path] = std::move(*text);
   }
   // The host's own entries come through DNS (host_names.hpp).
-  out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") + kHostAddress + " " +
-                      kHostName + "\n" + machine_address(static_cast<int>(node_number(node))) +
-                      " " + node + "\n";
+  out["/etc/hosts"] = std::string("127.0.0.1 localhost\n::1 localhost\n") +
+                      host_address(node_networks().front().v6).to_string() + " " + kHostName +
+                      "\n" + machine_address(static_cast<int>(node_number(node))) + " " + node +
+                      "\n";
   for (int n = 1; n <= std::ssize(settings.node_settings); ++n)
     out["/etc/hosts"] += machine_address(n) + " " + settings.name_of_node(n) + "\n";
   out["/etc/hostname"] = settings.name_of_node(node_number(node)) + "\n";
@@ -229,11 +230,16 @@ Result<void> configure_network(const MachineStart& start) {
     return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
-  const ClusterNetwork& network = cluster_network();
-  const Prefix address{network.machine(start.number), network.machines().length};
-  SKIFF_CHECK(route.add_address(eth0.index, address));
+  if (bridge_networks().back().v6) {
+    for (const char* link : {"all", "eth0"}) SKIFF_CHECK(enable_ipv6(link));
+  }
   SKIFF_CHECK(route.change_link(eth0.index, netlink::LinkChange{.up = true}));
-  return route.add_route(netlink::RouteEntry{.gateway = network.bridge(), .interface = eth0.index});
+  for (const ClusterNetwork& network : bridge_networks()) {
+    const Prefix address{network.machine(start.number), network.machines().length};
+    SKIFF_CHECK(route.add_address(eth0.index, address));
+    SKIFF_CHECK(route.add_route({.gateway = network.bridge(), .interface = eth0.index}));
+  }
+  return {};
 }
 
 Result<void> redirect_output_to(const std::string& path) {

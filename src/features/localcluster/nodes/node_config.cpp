@@ -165,6 +165,10 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
   if (const IdMappings mappings = find_id_mappings(); mappings.rootless)
     labels.push_back(fmt::format("{}={}", wellknown::kSubordinateIds, mappings.count > 0));
   config.set("node-label", join(labels, ","));
+  std::vector<std::string> addresses;
+  for (const ClusterNetwork& network : node_networks())
+    addresses.push_back(network.machine(number).to_string());
+  if (bridge_networks().back().v6) config.set("node-ip", join(addresses, ","));
   if (!is_agent) {
     std::vector<std::string> names = api_server_names(settings);
     names.insert(names.end(), options.certificates.tls_san.begin(),

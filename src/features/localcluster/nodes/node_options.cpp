@@ -26,12 +26,8 @@ void set_node_options(agent::WorkerOptions& options) {
   kubelet.shares_storage = true;
   kubelet.registers_after_deletion = true;
   kubelet.always_keep_last_image = true;
-  const auto loopback =
-      IpAddress::parse(own_label(options, wellknown::kLoopbackAddress).value_or(""));
-  if (!loopback) return;
-  options.wrap_pod_network = [address = *loopback](Env env, network::PodNetwork& network) {
-    return make_loopback_network(env, network, address);
-  };
+  if (own_label(options, wellknown::kLoopbackAddress).value_or("").empty()) return;
+  options.wrap_pod_network = make_loopback_network;
 }
 
 void set_server_options(server::ServerOptions& options) {

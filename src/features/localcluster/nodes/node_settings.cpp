@@ -121,7 +121,7 @@ Result<std::vector<std::string>> server_arguments(const LocalCluster& cluster,
   out.insert(out.end(), {"--token-file", token});
   out.push_back(number == 1
                     ? "--cluster-init"
-                    : fmt::format("--server=https://{}:{}", machine_address(1), settings.port));
+                    : "--server=https://" + join_host_port(machine_address(1), settings.port));
   return out;
 }
 

@@ -98,6 +98,14 @@ Result<HostSockets> open_host_port(const std::string& address, ClusterPort port)
   return out;
 }
 
+Result<UniqueFd> listen_at_address(const IpAddress& address, ClusterPort port) {
+  UniqueFd out;
+  const std::string text = address.to_string();
+  const int error = bind_host_socket(boost::asio::ip::make_address(text), port, out);
+  if (error != 0) return listen_error(error, bracket_host(text), port);
+  return out;
+}
+
 int next_host_port(int port) {
   constexpr int kFirstUnprivileged = 1024;
   constexpr int kOffset = 9000;       // not 8000: development servers commonly use 8080

@@ -11,6 +11,7 @@
 
 #include "ports/port_plan.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
+#include "skiff/lib/base/ip_address.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
 namespace skiff::localcluster {
@@ -26,6 +27,8 @@ struct HostSockets {
   UniqueFd ipv6;  // on ::1; empty unless the address includes 127.0.0.1 and the host has IPv6
 };
 Result<HostSockets> open_host_port(const std::string& address, ClusterPort port);
+// One such socket, on exactly this address.
+Result<UniqueFd> listen_at_address(const IpAddress& address, ClusterPort port);
 
 // The port to try after `port`: the next one, or if it needs root, the one 9000 above it. Never
 // 9443.

@@ -39,22 +39,32 @@ bool has_ipv4_family(Service service) {
   return false;
 }
 
-// The number of a load balancer's address in either form, or 0 if it is not one in `range`.
-int balancer_number(std::string_view text, const Prefix& range) {
+struct BalancerAddress {
+  int cluster = 0;
+  int number = 0;
+};
+
+// For the address of any local cluster's load balancer, in any form.
+std::optional<BalancerAddress> parse_balancer_address(std::string_view text) {
   const auto address = IpAddress::parse(text);
-  if (!address || !range.contains(wellknown::routed_form(*address))) return 0;
-  const int number = address->bytes[3];
-  return address->bytes[2] % 2 == 1 && number <= ClusterNetwork::kMaxBalancers ? number : 0;
+  if (!address) return std::nullopt;
+  const IpAddress routed = wellknown::routed_form(*address);
+  const auto network = ClusterNetwork::containing(routed);
+  const int number = routed.view().back();
+  if (!network || number > ClusterNetwork::kMaxBalancers || network->balancer(number) != routed)
+    return std::nullopt;
+  return BalancerAddress{network->number, number};
 }
 
 int requested_number(Service service) {
-  return balancer_number(service.spec().load_balancer_ip(), cluster_network().range());
+  const auto address = parse_balancer_address(service.spec().load_balancer_ip());
+  return address && address->cluster == cluster_network().number ? address->number : 0;
 }
 
 // The status of a clone still has an address of the original.
 int recorded_number(Service service) {
-  return balancer_number(service.status().load_balancer().ingress()[0].ip(),
-                         *Prefix::parse(wellknown::kLocalNetworks));
+  const auto address = parse_balancer_address(service.status().load_balancer().ingress()[0].ip());
+  return address ? address->number : 0;
 }
 
 ClusterPort cluster_port_of(api::corev1::ServicePort port) {
@@ -163,8 +173,7 @@ void LoadBalancers::assign_addresses(const std::vector<ServicePtr>& services) {
   for (const ServicePtr& service : services) {
     if (!needs_balancer(*service)) continue;
     Balancer& balancer = balancers_[service->uid()] = std::move(previous[service->uid()]);
-    if (has_ipv4_family(*service)) eligible.emplace_back(*service, &balancer);
-    if (!has_ipv4_family(*service)) balancer = {.events = balancer.events};
+    eligible.emplace_back(*service, &balancer);
     used.insert(balancer.number);
   }
   const auto take = [&](Balancer& balancer, int number) {
@@ -201,7 +210,8 @@ Result<void> LoadBalancers::route(Service service, Balancer& balancer) {
 void LoadBalancers::open_ports(Service service, Balancer& balancer) {
   std::set<ClusterPort> taken;
   for (const auto port : service.spec().ports()) {
-    if (port.protocol().str() != "SCTP") taken.insert(cluster_port_of(port));
+    if (port.protocol().str() != "SCTP" && has_ipv4_family(service))
+      taken.insert(cluster_port_of(port));
   }
   const auto is_port = [](const auto& entry, ClusterPort port) { return entry.first == port; };
   if (std::ranges::equal(balancer.ports, taken, is_port)) return;
@@ -231,15 +241,16 @@ void LoadBalancers::report(Service service, Balancer& balancer) {
   };
   if (balancer.number == 0) {
     return event(Notice::no_address, "Warning", "SyncLoadBalancerFailed",
-                 fmt::format("no address for this load balancer: a local cluster has {} of them, "
-                             "all IPv4",
+                 fmt::format("no address for this load balancer: a local cluster has {} of them",
                              ClusterNetwork::kMaxBalancers));
   }
   if (!service.spec().load_balancer_ip().empty() && requested_number(service) != balancer.number) {
-    event(Notice::ignored_address, "Warning", "SettingsIgnored",
-          fmt::format("spec.loadBalancerIP is ignored: it must be a free address from {} to {}",
-                      published_address({.number = 1}).to_string(),
-                      published_address({.number = ClusterNetwork::kMaxBalancers}).to_string()));
+    const bool v6 = !has_ipv4_family(service);
+    event(
+        Notice::ignored_address, "Warning", "SettingsIgnored",
+        fmt::format("spec.loadBalancerIP is ignored: it must be a free address from {} to {}",
+                    published_address({.number = 1}, v6).to_string(),
+                    published_address({.number = ClusterNetwork::kMaxBalancers}, v6).to_string()));
   }
   std::vector<std::string> moved;
   for (const auto& [port, on_host] : balancer.ports) {
@@ -256,30 +267,33 @@ void LoadBalancers::report(Service service, Balancer& balancer) {
             ", because its own number needs root or is in use; sudo skiff up has no such limits");
 }
 
-IpAddress LoadBalancers::published_address(const Balancer& balancer) const {
-  const IpAddress address = cluster_network().balancer(balancer.number);
-  return access_ == HostAccess::loopback ? wellknown::loopback_form(address) : address;
+IpAddress LoadBalancers::published_address(const Balancer& balancer, bool v6) const {
+  const IpAddress address = cluster_network(v6).balancer(balancer.number);
+  return access_ == HostAccess::loopback && !v6 ? wellknown::loopback_form(address) : address;
 }
 
-// If any port has another number on the host, the entry lists the host's numbers, in order.
+// If any port has another number on the host, the entry of IPv4 lists the host's numbers, in order.
 api::Document<api::corev1::LoadBalancerStatus> LoadBalancers::status_of(
     Service service, const Balancer& balancer) const {
   api::Document<api::corev1::LoadBalancerStatus> status;
   if (balancer.number == 0) return status;
-  const auto entry = status.edit().ingress().add();
-  entry.set_ip(published_address(balancer).to_string())
-      .set_ip_mode(api::corev1::LoadBalancerIPMode::kVIP);
   const auto is_moved = [](const auto& one) {
     return one.second.relay && one.second.number != one.first.number;
   };
-  if (std::ranges::none_of(balancer.ports, is_moved)) return status;
-  for (const auto port : service.spec().ports()) {
-    const auto found = balancer.ports.find(cluster_port_of(port));
-    const bool moved = found != balancer.ports.end() && is_moved(*found);
-    entry.ports()
-        .add()
-        .set_port(moved ? found->second.number : port.port())
-        .set_protocol(api::corev1::Protocol::Constant{port.protocol().str()});
+  for (const auto& family : service.spec().ip_families()) {
+    const bool v6 = family == "IPv6";
+    const auto entry = status.edit().ingress().add();
+    entry.set_ip(published_address(balancer, v6).to_string())
+        .set_ip_mode(api::corev1::LoadBalancerIPMode::kVIP);
+    if (v6 || std::ranges::none_of(balancer.ports, is_moved)) continue;
+    for (const auto port : service.spec().ports()) {
+      const auto found = balancer.ports.find(cluster_port_of(port));
+      const bool moved = found != balancer.ports.end() && is_moved(*found);
+      entry.ports()
+          .add()
+          .set_port(moved ? found->second.number : port.port())
+          .set_protocol(api::corev1::Protocol::Constant{port.protocol().str()});
+    }
   }
   return status;
 }

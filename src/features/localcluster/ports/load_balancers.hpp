@@ -2,8 +2,8 @@
 // of type LoadBalancer without a class an address of its own (cluster_network.hpp).
 //
 // Each node's service proxy serves these addresses, so the namespace init only routes them to a
-// node. If the host has no route to them, the status has their loopback form, and the supervisor
-// listens there.
+// node. If the host has no route to them, the status has the loopback form of those of IPv4,
+// and the supervisor listens there.
 #pragma once
 
 #include <map>
@@ -43,7 +43,7 @@ class LoadBalancers {
   Result<void> route(api::corev1::Service service, Balancer& balancer);
   void open_ports(api::corev1::Service service, Balancer& balancer);
   void report(api::corev1::Service service, Balancer& balancer);
-  IpAddress published_address(const Balancer& balancer) const;
+  IpAddress published_address(const Balancer& balancer, bool v6 = false) const;
   api::Document<api::corev1::LoadBalancerStatus> status_of(api::corev1::Service service,
                                                            const Balancer& balancer) const;
   Task<Result<void>> write_status(ServicePtr service);

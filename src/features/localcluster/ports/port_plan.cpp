@@ -1,5 +1,6 @@
 #include "ports/port_plan.hpp"
 
+#include "network/cluster_network.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
@@ -12,11 +13,6 @@ namespace {
 std::string port_label(const api::Value& object, std::int64_t port) {
   const auto metadata = api::object_meta(object);
   return fmt::format("{}/{}:{}", metadata.namespace_(), metadata.name(), port);
-}
-
-bool is_ipv4(const std::string& text) {
-  const auto address = netlink::IpAddress::parse(text);
-  return address && !address->v6;
 }
 
 }  // namespace
@@ -34,19 +30,20 @@ PortPlan ports_of_service(const api::Value& object) {
   const bool balanced =
       !spec.has_load_balancer_class() && !service.status().load_balancer().ingress().empty();
   PortPlan plan;
+  const auto cluster_ip = IpAddress::parse(spec.cluster_ip());
+  if (!cluster_ip) return plan;
+  const std::string node = cluster_network(cluster_ip->v6).machine(1).to_string();
   for (const auto port : spec.ports()) {
     if (port.protocol().str() == "SCTP") continue;
     const bool udp = port.protocol().str() == "UDP";
     const auto number = static_cast<std::uint16_t>(port.port());
     const auto node_port = static_cast<std::uint16_t>(port.node_port());
-    PortTarget target{PortTarget::Kind::service, port_label(object, number), machine_address(1),
-                      node_port};
+    PortTarget target{PortTarget::Kind::service, port_label(object, number), node, node_port};
     // The cluster IP also leads to endpoints on other nodes.
     if (node_port == 0 || spec.external_traffic_policy().str() == "Local") {
       target.address = spec.cluster_ip();
       target.port = number;
     }
-    if (!is_ipv4(target.address)) continue;
     add_target(plan, {node_port, udp}, target);
     target.kind = PortTarget::Kind::balancer;
     target.created = service.metadata().json()["creationTimestamp"].as_string();
@@ -58,7 +55,7 @@ PortPlan ports_of_service(const api::Value& object) {
 PortPlan ports_of_pod(const api::Value& object) {
   const api::corev1::Pod pod(object);
   PortPlan plan;
-  if (pod.status().phase() != "Running" || !is_ipv4(pod.status().host_ip())) return plan;
+  if (pod.status().phase() != "Running" || !IpAddress::parse(pod.status().host_ip())) return plan;
   const bool ready = api::is_ready(object) && !pod.metadata().has_deletion_timestamp();
   for (const auto& containers : api::container_lists(pod.spec())) {
     for (const auto container : containers) {

@@ -33,7 +33,7 @@ struct PortTarget {
   };
   Kind kind = Kind::node;
   std::string name;     // for `skiff ls`
-  std::string address;  // IPv4, in the cluster
+  std::string address;  // in the cluster
   std::uint16_t port = 0;
   std::string created = {};  // of a load balancer: the oldest wins
   auto operator<=>(const PortTarget&) const = default;

@@ -58,10 +58,10 @@ Result<tcp::endpoint> endpoint_of_service(api::corev1::Service service, const st
     if (!matches || port.protocol().str() != "TCP") continue;
     for (const auto& text : service.spec().cluster_ips()) {
       boost::system::error_code ec;
-      const auto address = asio::ip::make_address_v4(std::string(text), ec);
+      const auto address = asio::ip::make_address(std::string(text), ec);
       if (!ec) return tcp::endpoint(address, static_cast<std::uint16_t>(port.port()));
     }
-    return unavailable("the Service has no IPv4 cluster IP; use skiff connect");
+    return unavailable("the Service has no cluster IP; use skiff connect");
   }
   return Error{Code::not_found, "the Service has no such TCP port"};
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "nodes/host_files.hpp"
 #include "nodes/node_config.hpp"
 
 namespace skiff::localcluster {
@@ -23,6 +24,7 @@ constexpr std::string_view kPortableFlags[] = {
     "--node-label", "--node-taint", "--pod-network", "--proxy-mode", "--service-cidr",
     "--service-node-port-range", "--sim-nodes", "--snapshot-retention", "--snapshot-schedule"};
 // clang-format on
+constexpr std::string_view kGuard = "--node-pod-security=";
 
 // Copies the settings that the API's state depends on.
 void copy_state_settings(const Settings& from, Settings& to) {
@@ -80,6 +82,7 @@ CopiedSettings settings_for_clone(const Settings& original) {
   if (std::exchange(s.address, defaults.address) != defaults.address)
     copy.omitted.emplace_back("--address");
   if (!std::exchange(s.publish, {}).empty()) copy.omitted.emplace_back("--publish");
+  if (!std::exchange(s.network, {}).empty()) copy.omitted.emplace_back("--network");
   s.conventions = {.search_domains = original.conventions.search_domains};
   std::size_t mappings = 0;
   std::size_t logs = 0;
@@ -118,6 +121,20 @@ CopiedSettings portable_settings(const Settings& original) {
   return copy;
 }
 
+CopiedSettings settings_without_access(const Settings& original) {
+  CopiedSettings copy = portable_settings(original);
+  Settings& s = copy.settings;
+  withhold_unshared(original, s);
+  s.image_cache = original.image_cache;
+  s.logins = original.logins && !original.has_logins_unasked();
+  if (original.share_home != HomeSharing::none) copy.omitted.emplace_back("--share-home");
+  for (const std::string& flag : original.server_flags) {
+    if (flag.starts_with(kGuard)) s.server_flags.push_back(flag);
+  }
+  std::erase(copy.omitted, kGuard.substr(0, kGuard.find('=')));
+  return copy;
+}
+
 std::vector<std::string> protect_host_folders(Settings& settings) {
   std::set<std::string> folders;
   if (settings.share_home == HomeSharing::read_write && !settings.shares_home_unasked()) {
@@ -153,9 +170,8 @@ Settings settings_after_reset(Settings current, const Settings& saved) {
     return staying.contains(flag.substr(0, flag.find('=') + 1));
   };
   const std::vector<std::string> flags = current.server_flags;
-  constexpr const char* kGuard = "--node-pod-security=";
   if (std::ranges::any_of(flags, [](const std::string& flag) { return flag.starts_with(kGuard); }))
-    staying.insert(kGuard);
+    staying.emplace(kGuard);
   copy_state_settings(saved, current);
   std::erase_if(current.server_flags, stays);
   std::ranges::copy_if(flags, std::back_inserter(current.server_flags), stays);

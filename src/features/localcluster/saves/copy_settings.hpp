@@ -19,6 +19,10 @@ CopiedSettings settings_for_clone(const LocalClusterSettings& original);
 // For a file: without the files, ports and registry logins of the host. `original` is untrusted.
 CopiedSettings portable_settings(const LocalClusterSettings& original);
 
+// For a cluster that starts from a named save: like portable_settings(), but it stays in the image
+// cache, and keeps what restricts it. Paths that the original shared remain withheld.
+CopiedSettings settings_without_access(const LocalClusterSettings& original);
+
 // Makes the shared folders of the host read-only, and returns those that were not.
 std::vector<std::string> protect_host_folders(LocalClusterSettings& settings);
 

@@ -1,127 +1,39 @@
 // skiff save, reset, clone and export.
-#include <fcntl.h>
-#include <sys/sysmacros.h>
-#include <unistd.h>
-
 #include <csignal>
-#include <set>
 
 #include "cluster/image_cache.hpp"
 #include "cluster/manager.hpp"
 #include "commands/commands.hpp"
 #include "commands/up_arguments.hpp"
-#include "nodes/host_files.hpp"
 #include "nodes/node_config.hpp"
 #include "nodes/node_readiness.hpp"
+#include "saves/copies.hpp"
 #include "saves/copy_settings.hpp"
-#include "saves/layout.hpp"
 #include "saves/saved_cluster.hpp"
 #include "saves/saved_objects.hpp"
-#include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/views/core.hpp"
-#include "skiff/api/views/discovery.hpp"
-#include "skiff/features/backup/tree_archive.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
-#include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
-#include "skiff/program/cmdutil/lock_file.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
-#include "skiff/program/cmdutil/quoting.hpp"
 #include "skiff/program/cmdutil/user_kubeconfig.hpp"
 #include "skiff/storage/store/history_fork.hpp"
 
 namespace skiff::localcluster {
 namespace {
 
-// The entry of a Staging that becomes a cluster's directory, and its save.
-constexpr const char* kStagedCluster = "cluster";
-constexpr const char* kStagedSave = "cluster/saved";
-
-struct PodProgress {
-  std::size_t ready = 0;
-  std::vector<std::string> waiting;
-  std::vector<std::string> failed;
-};
-
-std::string unready_cause(api::corev1::PodStatus status) {
-  for (const auto list : {status.init_container_statuses(), status.container_statuses()}) {
-    for (const auto container : list) {
-      const auto waiting = container.state().waiting();
-      if (waiting.is_set()) return std::string(trim(waiting.reason() + " " + waiting.message()));
-    }
-  }
-  const auto ready = api::find_condition(status, "Ready");
-  return ready.status() == "True" ? "not in its Service yet" : ready.message();
-}
-
-Task<Result<PodProgress>> read_progress(client::HttpClient* client, const PodNames* wanted) {
-  SKIFF_CO_TRY(const client::List pods, co_await client->list(client::resources::kPods, {}));
-  SKIFF_CO_TRY(const client::List slices,
-               co_await client->list(client::resources::kEndpointSlices, {}));
-  std::set<std::string> unpublished;  // UIDs
-  for (const client::ObjectPtr& slice : slices.items) {
-    for (const auto endpoint : api::discoveryv1::EndpointSlice(slice->root()).endpoints()) {
-      const auto conditions = endpoint.conditions();
-      if (conditions.has_ready() && !conditions.ready())
-        unpublished.insert(endpoint.target_ref().uid());
-    }
-  }
-  PodProgress out;
-  for (const client::ObjectPtr& object : pods.items) {
-    const api::corev1::Pod pod(object->root());
-    if (!wanted->contains(pod.uid()) || pod.deleting() || pod.status().phase() == "Succeeded")
-      continue;
-    if (pod.status().phase() == "Failed") {
-      out.failed.push_back(wanted->at(pod.uid()));
-    } else if (api::is_ready(pod) && !unpublished.contains(pod.uid())) {
-      ++out.ready;
-    } else {
-      out.waiting.push_back(fmt::format("{} ({})", wanted->at(pod.uid()),
-                                        cmdutil::one_line(unready_cause(pod.status()))));
-    }
-  }
-  co_return out;
-}
-
-// Waits for the pods of a cluster that was started from a save.
-// Returns once each of `pods` is ready and in the EndpointSlices of its Services, or has ended or
-// was deleted. Prints the result. Fails with timeout, naming the others.
-Task<Result<void>> wait_for_pods(Env env, LocalCluster cluster, PodNames pods, Duration timeout) {
-  constexpr Duration kPollInterval = 50ms;
-  const TimePoint start = env.clock->now();
-  SKIFF_CO_TRY(const auto client, co_await cmdutil::make_admin_client(env, cluster.file("node-1")));
-  for (;; co_await env.clock->sleep_for(kPollInterval)) {
-    const Result<PodProgress> progress = co_await read_progress(client.get(), &pods);
-    const Duration waited = env.clock->now() - start;
-    if (progress && progress->waiting.empty()) {
-      print_out("{} pod{} ready, after another {:.2f} s.\n", progress->ready,
-                progress->ready == 1 ? " is" : "s are",
-                std::chrono::duration<double>(waited).count());
-      if (progress->failed.empty()) co_return Result<void>();
-      print_out("These pods do not restart, and have failed: {}\n", join(progress->failed, ", "));
-      co_return Result<void>();
-    }
-    // Requests fail for a moment if another command resets the cluster.
-    if (waited < timeout && cluster.exists()) continue;
-    if (!progress) co_return progress.error();
-    co_return Error{Code::timeout, "the cluster is running, but these pods are not ready: " +
-                                       join(progress->waiting, ", ") + "; run skiff status " +
-                                       cluster.name()};
-  }
-}
-
 struct SaveArguments {
   std::vector<std::string> names;
   std::string kubeconfig;
-  Duration wait{};  // for the pods
+  std::string save;  // the name of one; "": the cluster's own
+  Duration wait{};   // for the pods
   Duration least_node_wait{};
   bool current = false;
   bool allow_host_paths = false;
+  bool keep = false;
   bool yes = false;
 };
 
@@ -158,11 +70,6 @@ Result<LocalCluster> existing_cluster(const std::string& name) {
   return cluster;
 }
 
-void report_omitted(const CopiedSettings& copy) {
-  if (copy.omitted.empty()) return;
-  print_out("The copy does not have these flags of the original: {}.\n", join(copy.omitted, ", "));
-}
-
 void report_protected(const std::vector<std::string>& folders) {
   if (folders.empty()) return;
   print_out("These folders are read-only in the copy, without --allow-host-paths: {}.\n",
@@ -186,46 +93,6 @@ Result<SavedCluster> stage_copy_of(const LocalCluster& cluster, const Staging& s
   return saved;
 }
 
-// The same for an exported file. `directory` is that of the new cluster.
-Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
-                                const std::string& directory, const SaveArguments& a) {
-  const UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-  if (!file) return errno_error(errno, "failed to open the file");
-  SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
-  const auto admit = [&, rootless = ::geteuid() != 0](sys::TreeEntry& entry) -> Result<bool> {
-    SKIFF_CHECK(check_portable(entry, directory));
-    if (!a.allow_host_paths && is_node_system_file(entry.path)) return false;
-    const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
-    if ((S_ISCHR(entry.mode) || S_ISBLK(entry.mode)) && !is_whiteout) {
-      print_err("warning: skipping the device {}\n", entry.path);
-      return false;
-    }
-    if (!adapt_xattrs(entry, rootless)) {
-      print_err("warning: skipping privileged attributes of {}\n", entry.path);
-    }
-    return true;
-  };
-  const std::string saved = staging.file(kStagedSave);
-  SKIFF_CHECK(run_as_cluster_root(
-      [&] { return backup::extract_archive(file.get(), saved, admit, layer_part); }));
-  return SavedCluster::read(saved);
-}
-
-// A cluster whose directory is in place, and which no other command can change before it starts.
-struct InstalledCluster {
-  std::optional<ClusterLock> lock;
-  PodNames pods;  // to wait for, without the lock
-};
-
-// Requires the lock of the directory that is replaced.
-Result<InstalledCluster> install_cluster(const Staging& staging, const LocalCluster& cluster,
-                                         PodNames pods) {
-  SKIFF_TRY(ClusterLock lock, ClusterLock::acquire(LocalCluster::at(staging.file(kStagedCluster))));
-  SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
-  lock.moved_to(cluster.directory());
-  return InstalledCluster{std::move(lock), std::move(pods)};
-}
-
 // Returns the exit code.
 Result<int> start_installed(const LocalCluster& cluster, InstalledCluster installed,
                             UpArguments requested, const SaveArguments& a) {
@@ -234,9 +101,45 @@ Result<int> start_installed(const LocalCluster& cluster, InstalledCluster instal
   requested.wait = std::max(a.wait, a.least_node_wait);
   SKIFF_CHECK(bring_up(requested, &*installed.lock));
   installed.lock.reset();
-  if (installed.pods.empty() || a.wait == Duration::zero()) return 0;
-  return cmdutil::run_task(
-      [&](Env env) { return wait_for_pods(env, cluster, installed.pods, a.wait); });
+  return wait_for_saved_pods(cluster, installed.pods, a.wait, stdout);
+}
+
+// A kept save of no cluster is replaced only by another kept one, so that none is lost by default.
+Result<SaveOwnership> ownership_after_saving(const NamedSave& save, const LocalCluster& cluster,
+                                             bool keep) {
+  if (!save.exists()) return SaveOwnership{cluster.name(), keep};
+  SKIFF_TRY(const SaveOwnership old, save.ownership());
+  if (old.cluster == cluster.name() || (old.cluster.empty() && keep))
+    return SaveOwnership{cluster.name(), keep || old.kept};
+  return Error{
+      Code::already_exists,
+      fmt::format("another cluster has made the save \"{0}\"; choose another name, or run skiff "
+                  "saves rm {0}",
+                  save.name())};
+}
+
+Result<int> save_under_name(const SaveArguments& a) {
+  const RealClock clock;
+  const TimePoint start = clock.now();
+  SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
+  SKIFF_TRY(const NamedSave save, NamedSave::named(a.save, cluster));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
+  SKIFF_TRY(const ClusterLock save_lock, save.lock());
+  const bool replaces = save.exists();
+  SKIFF_TRY(const SaveOwnership ownership, ownership_after_saving(save, cluster, a.keep));
+  SKIFF_TRY(const Staging staging, Staging::create(cluster));
+  SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
+  SKIFF_TRY(const SavedCluster saved,
+            SavedCluster::capture(cluster, staging, staging.file(kStagedSave)));
+  SKIFF_CHECK(saved.write());
+  SKIFF_CHECK(save.install(staging, kStagedCluster, ownership));
+  print_out(
+      "Cluster \"{0}\" is saved as \"{1}\"{2}, after {3:.2f} s. The save {4} the cluster.\n"
+      "Return to it: skiff reset {0} --to {1}    Start from it: skiff up NAME --from {1}\n",
+      cluster.name(), save.name(), replaces ? " in place of the earlier save" : "",
+      std::chrono::duration<double>(clock.now() - start).count(),
+      ownership.kept ? "outlives" : "is deleted with");
+  return 0;
 }
 
 Result<int> save_cluster(const SaveArguments& a) {
@@ -269,15 +172,35 @@ Result<void> check_nothing_is_mounted(const LocalCluster& cluster) {
   return {};
 }
 
+// Only a cluster's own saves have settings and keys that fit it.
+Result<ClusterLock> lock_own_save(const NamedSave& save, const LocalCluster& cluster) {
+  SKIFF_TRY(ClusterLock lock, save.lock_existing());
+  SKIFF_TRY(const SaveOwnership ownership, save.ownership());
+  if (ownership.cluster == cluster.name()) return lock;
+  return bad_request(fmt::format(
+      "another cluster has made the save \"{0}\"; start a new one with skiff up NAME --from {0}",
+      save.name()));
+}
+
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
-Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const Staging& staging) {
+Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const Staging& staging,
+                                           const std::string& name) {
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   SKIFF_TRY(const LocalClusterSettings current, cluster.settings());
-  SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
+  std::string source = cluster.file(kSaveDirectory);
+  std::optional<ClusterLock> save_lock;
+  if (!name.empty()) {
+    SKIFF_TRY(const NamedSave save, NamedSave::named(name, cluster));
+    SKIFF_TRY(ClusterLock held, lock_own_save(save, cluster));
+    save_lock.emplace(std::move(held));
+    source = save.state_directory();
+  }
+  SKIFF_TRY(const SavedCluster saved, SavedCluster::read(source));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved.restore_files(staged));
-  SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
+  if (has_save(cluster))
+    SKIFF_CHECK(share_tree(cluster.file(kSaveDirectory), staging.file(kStagedSave)));
   SKIFF_CHECK(LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<InstalledCluster> {
@@ -300,26 +223,21 @@ Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const St
 Result<int> reset_cluster(const SaveArguments& a) {
   SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
   const auto& name = cluster.name();
-  if (!has_save(cluster)) {
-    return Error{Code::not_found,
-                 "the cluster \"" + name + "\" has no saved state; run skiff save " + name};
+  if (a.save.empty() && !has_save(cluster)) {
+    return Error{Code::not_found, "the cluster \"" + name +
+                                      "\" has no saved state; run skiff save " + name +
+                                      ", or name a save with --to"};
   }
   if (!a.yes) {
     SKIFF_CHECK(cmdutil::confirm_deletion("all changes to the cluster \"" + name +
                                           "\" since it was saved, including those in its volumes"));
   }
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
-  SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
+  SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging, a.save));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   UpArguments requested;
   if (!settings.contexts.empty()) requested.kubeconfig = settings.contexts.back().kubeconfig;
   return start_installed(cluster, std::move(installed), requested, a);
-}
-
-Result<void> check_is_new(const LocalCluster& cluster) {
-  if (!cluster.exists()) return check_directory_is_unused(cluster);
-  return Error{Code::already_exists, "the cluster \"" + cluster.name() +
-                                         "\" already exists; choose another name, or delete it"};
 }
 
 // Makes `saved` the state of the new cluster `target`.
@@ -329,40 +247,21 @@ Result<void> adapt_to_clone(SavedCluster& saved, const LocalCluster& target, boo
       from_file ? portable_settings(saved.settings) : settings_for_clone(saved.settings);
   if (!a.allow_host_paths) omit_volume_folders(copy);
   saved.settings = copy.settings;
-  if (from_file) {
-    saved.settings.user = cmdutil::sudo_user() ? cmdutil::sudo_user()->uid : ::geteuid();
-    if (cmdutil::user_home().starts_with('/')) saved.settings.home = cmdutil::user_home();
-    withhold_home(saved.settings);
-  }
+  if (from_file) adopt_settings(saved.settings);
   SKIFF_CHECK(check_server_flags(saved.settings.server_flags));
-  backup::remove_published_keys(saved.state);
-  backup::remove_tokens(saved.state);
-  const std::string directory = real_directory(target);
-  relocate_objects(saved.state, std::exchange(saved.origin, directory), directory);
+  move_state(saved, target);
   const std::vector<std::string> folders =
-      host_folders_in_use(saved.state, saved.settings, directory);
+      host_folders_in_use(saved.state, saved.settings, saved.origin);
   if (!folders.empty() && !a.allow_host_paths) {
     return Error{Code::forbidden,
                  "the copy would write to these folders of the host, which are not "
                  "copied: " +
                      join(folders, ", ") + "; pass --allow-host-paths to allow that"};
   }
-  report_omitted(copy);
+  report_omitted(stdout, copy.omitted);
   // An operator can start other pods at any time.
   if (!a.allow_host_paths) report_protected(protect_host_folders(saved.settings));
-  if (from_file && !a.allow_host_paths) {
-    // The nodes enforce this, also for the pods that are created later.
-    saved.settings.server_flags.emplace_back("--node-pod-security=baseline");
-    SKIFF_TRY(saved.settings.server_flags, merge_server_flags(saved.settings.server_flags, {}));
-    if (const std::vector<std::string> pods = privileged_pods(saved.state); !pods.empty()) {
-      return Error{Code::forbidden,
-                   "these pods exceed the baseline Pod Security level, and could reach the host: " +
-                       join(pods, ", ") + "; pass --allow-host-paths if you trust the file"};
-    }
-    print_out(
-        "Its nodes get new root file systems, and run only baseline pods; --allow-host-paths "
-        "changes that.\n");
-  }
+  if (from_file && !a.allow_host_paths) SKIFF_CHECK(restrict_to_baseline(saved, stdout));
   return saved.write();
 }
 
@@ -370,8 +269,10 @@ Result<InstalledCluster> create_clone(const std::optional<LocalCluster>& source,
                                       const LocalCluster& target, const SaveArguments& a) {
   SKIFF_CHECK(check_is_new(target));
   SKIFF_TRY(const Staging staging, Staging::create(target));
-  Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
-                                      : stage_file(a.names[0], staging, real_directory(target), a);
+  const FileTrust trust = a.allow_host_paths ? FileTrust::trusted : FileTrust::untrusted;
+  Result<SavedCluster> saved = source
+                                   ? stage_copy_of(*source, staging, a)
+                                   : stage_file(a.names[0], staging, real_directory(target), trust);
   if (!saved) return annotate(saved.error(), a.names[0]);
   if (source && saved->settings.image_cache &&
       image_cache_of(*source).root() != image_cache_of(target).root()) {
@@ -379,18 +280,12 @@ Result<InstalledCluster> create_clone(const std::optional<LocalCluster>& source,
     saved->settings.image_cache = false;
   }
   SKIFF_CHECK(adapt_to_clone(*saved, target, !source, a));
-  const std::string staged = staging.file(kStagedCluster);
-  SKIFF_CHECK(saved->restore_files(staged));
-  SKIFF_TRY(PodNames pods, saved->restore_database(staged, target, 0));
-  SKIFF_CHECK(LocalCluster::at(staged).save(saved->settings));
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
-  SKIFF_CHECK(check_is_new(target));
-  return install_cluster(staging, target, std::move(pods));
+  return install_copy(*saved, staging, target);
 }
 
 Result<int> clone_cluster(const SaveArguments& a) {
   std::optional<LocalCluster> source;
-  if (a.names[0].find_first_of("./") == std::string::npos) {
+  if (!names_a_file(a.names[0])) {
     SKIFF_TRY(source, existing_cluster(a.names[0]));
   } else if (a.current) {
     return bad_request("--current needs a cluster, not a file");
@@ -405,44 +300,9 @@ Result<int> clone_cluster(const SaveArguments& a) {
 
 Result<int> export_cluster(const SaveArguments& a) {
   SKIFF_TRY(const LocalCluster cluster, existing_cluster(a.names[0]));
-  const std::string& path = a.names[1];
-  if (struct stat status{}; ::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
-    return bad_request(path + " is not a regular file");
-  }
-  SKIFF_TRY(const cmdutil::LockFile lock, cmdutil::LockFile::acquire(path));
-  files::AtomicFile file(path);
-  SKIFF_CHECK(file.open());
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(SavedCluster saved, stage_copy_of(cluster, staging, a));
-  if (const auto volumes = volumes_outside(saved.state, saved.origin); !volumes.empty()) {
-    return bad_request(
-        "the file would lack the data of these claims, which is outside the cluster's directory, "
-        "so "
-        "their pods could not start: " +
-        join(volumes, ", "));
-  }
-  if (saved.settings.image_cache) {
-    SKIFF_CHECK(copy_cached_layers(image_cache_of(cluster), saved.directory));
-  }
-  CopiedSettings copy = portable_settings(saved.settings);
-  withhold_unshared(saved.settings, copy.settings);
-  saved.settings = copy.settings;
-  backup::remove_tokens(saved.state);
-  SKIFF_CHECK(saved.write());
-  const auto portable = [](const sys::TreeEntry& entry) -> Result<sys::Transfer> {
-    SKIFF_CHECK(check_portable(entry, ""));
-    return sys::Transfer::copy;
-  };
-  SKIFF_CHECK(run_as_cluster_root(
-      [&] { return backup::write_archive(saved.directory, portable, file.fd()); }));
-  SKIFF_CHECK(file.sync());
-  SKIFF_CHECK(file.commit());
-  report_omitted(copy);
-  const bool looks_like_name = path.find_first_of("./") == std::string::npos;
-  print_out(
-      "Wrote {}, with the cluster's Secrets in the clear.\n"
-      "Start it: skiff clone {}{} NAME\n",
-      path, looks_like_name ? "./" : "", path);
+  SKIFF_CHECK(export_staged(std::move(saved), a.names[1], image_cache_of(cluster)));
   return 0;
 }
 
@@ -452,14 +312,20 @@ Result<int> save_main(cmdutil::CommandLine& line) {
   SaveArguments a;
   const char* usage =
       "usage: skiff save [NAME]      save the local cluster NAME with its volumes and images\n\n"
-      "A cluster has one saved state, which this replaces. It is suspended while it is copied.\n";
+      "Without --as, this replaces the cluster's own saved state. The cluster is suspended while "
+      "it "
+      "is copied.\n";
+  line.add("as", &a.save, "SAVE", "name of the save, for skiff up --from and skiff reset --to");
+  line.add("keep", &a.keep, "", "let the save outlive the cluster; needs --as");
   SKIFF_TRY(a.names, parse_name_or_only_cluster(line, usage));
-  return save_cluster(a);
+  if (a.keep && a.save.empty()) return bad_request("--keep needs a name: add --as SAVE");
+  return a.save.empty() ? save_cluster(a) : save_under_name(a);
 }
 
 Result<int> reset_main(cmdutil::CommandLine& line) {
   SaveArguments a;
   SKIFF_CHECK(add_pod_wait_flag(line, a));
+  line.add("to", &a.save, "SAVE", "return to this save of skiff save --as");
   line.add("yes", &a.yes, "", "do not ask for confirmation on a terminal", 'y');
   const char* usage =
       "usage: skiff reset [NAME]      discard all changes since skiff save or skiff clone, and "

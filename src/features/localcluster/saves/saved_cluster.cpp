@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
+#include <filesystem>
 #include <functional>
 #include <set>
 
@@ -170,11 +171,30 @@ std::string host_architecture() {
   return names.machine;
 }
 
+// A pod with a hostPath can replace these, and the host would then open another cluster's.
+Result<void> refuse_linked_state(const std::string& data_dir) {
+  std::vector<std::string> paths = {data_dir + "/pki"};
+  for (const std::string& name : files::list_or_empty(data_dir)) {
+    if (name.starts_with("state.db")) paths.push_back(fmt::format("{}/{}", data_dir, name));
+  }
+  for (const std::string& name : files::list_or_empty(data_dir + "/pki"))
+    paths.push_back(fmt::format("{}/pki/{}", data_dir, name));
+  for (const std::string& path : paths) {
+    if (std::error_code ec; std::filesystem::is_symlink(path, ec)) {
+      return bad_request(
+          fmt::format("node-1{} in the cluster's directory is a symbolic link; remove it",
+                      path.substr(data_dir.size())));
+    }
+  }
+  return {};
+}
+
 // Runs `work` on the database in `data_dir`, with the keys there, which it creates if necessary.
 // No thread is left afterwards.
 template <class T>
 Result<T> with_database(const std::string& data_dir, std::vector<std::string> server_flags,
                         const std::function<Task<Result<T>>(Env, store::SqliteOptions)>& work) {
+  SKIFF_CHECK(refuse_linked_state(data_dir));
   server_flags.push_back("--data-dir=" + data_dir);
   SKIFF_TRY(const auto options, server::parse_server_options(server_flags));
   Result<T> out = Error{Code::canceled, "interrupted"};
@@ -285,8 +305,7 @@ Result<void> SavedCluster::write() const {
 }
 
 Result<void> SavedCluster::share_into(const std::string& to) {
-  const auto all = [](const sys::TreeEntry&) { return sys::Transfer::share; };
-  SKIFF_CHECK(run_as_cluster_root([&] { return sys::copy_tree(directory, to, all); }));
+  SKIFF_CHECK(share_tree(directory, to));
   directory = to;
   return {};
 }
@@ -315,9 +334,20 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
+Result<WallTime> time_of_save(const std::string& directory) {
+  SKIFF_TRY(const auto record, api::read_record<SaveRecord>(directory + "/" + kSaveRecordFile));
+  return parse_time(record.time);
+}
+
+Result<void> share_tree(const std::string& from, const std::string& to) {
+  const auto all = [](const sys::TreeEntry&) { return sys::Transfer::share; };
+  return run_as_cluster_root([&] { return sys::copy_tree(from, to, all); });
+}
+
 Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,
                                                   const std::string& staged) {
   const std::string server_dir = cluster.file("node-1");
+  SKIFF_CHECK(refuse_linked_state(server_dir));
   const bool keeps_keys = has_usable_keys(server_dir);
   if (!keeps_keys) print_err("warning: the cluster's keys are damaged; creating new ones\n");
   const auto kept = [&](const sys::TreeEntry& entry) {

@@ -45,6 +45,12 @@ struct SavedCluster {
                                     store::Revision min_revision) const;
 };
 
+// When the save in `directory` was made, without reading its state.
+Result<WallTime> time_of_save(const std::string& directory);
+
+// Copies `from` to the new directory `to`, sharing its files.
+Result<void> share_tree(const std::string& from, const std::string& to);
+
 // Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
 // Returns the last revision of its database, unless that or the keys are damaged.
 Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,

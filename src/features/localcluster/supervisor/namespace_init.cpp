@@ -22,6 +22,7 @@
 #include "egress/datagram_egress.hpp"
 #include "egress/syn_gate.hpp"
 #include "network/cluster_network.hpp"
+#include "network/socket_kind.hpp"
 #include "nodes/machine.hpp"
 #include "nodes/mount_points.hpp"
 #include "ports/host_ports.hpp"
@@ -47,7 +48,6 @@ using netlink::IpAddress;
 using netlink::Prefix;
 
 constexpr std::size_t kMessageBytes = 64 * 1024;
-constexpr std::size_t kMaxDescriptors = 7;
 
 bool have_id_mappers() {
   return ::access("/usr/bin/newuidmap", X_OK) == 0 && ::access("/usr/bin/newgidmap", X_OK) == 0;
@@ -134,41 +134,43 @@ Result<pid_t> fork_into_namespaces(const IdMappings& mappings, std::uint64_t fla
 }
 
 std::uint16_t port_of(int fd) {
-  sockaddr_in in{};
-  socklen_t size = sizeof in;
-  ::getsockname(fd, reinterpret_cast<sockaddr*>(&in), &size);
-  return ntohs(in.sin_port);
+  asio::ip::tcp::endpoint at;
+  auto size = static_cast<socklen_t>(at.capacity());
+  ::getsockname(fd, at.data(), &size);
+  return at.port();
 }
 
 // Redirects packets for the outside that arrive on `interface` to a port of the supervisor.
-nft::Rule egress_rule(unsigned interface, std::uint8_t protocol, std::uint16_t port) {
+nft::Rule egress_rule(const ClusterNetwork& network, unsigned interface, std::uint8_t protocol,
+                      std::uint16_t port) {
   netlink::Bytes target;
-  nft::append_address(target, cluster_network().bridge());
+  nft::append_address(target, network.bridge());
   netlink::Bytes target_port;
   nft::append_port(target_port, port);
   using nft::Compare;
   using nft::Reg;
+  const nft::IpHeader ip = nft::ip_header(network.v6);
   nft::Rule rule;
-  nft::match_range(rule, nft::IpHeader().destination, cluster_network().range(), Compare::neq,
-                   Reg{0})
+  nft::match_range(rule, ip.destination, network.range(), Compare::neq, Reg{0})
       .meta(nft::Meta::iif, Reg{0})
       .compare_u32(Compare::eq, Reg{0}, interface)
       .meta(nft::Meta::l4proto, Reg{1})
       .compare(Compare::eq, Reg{1}, netlink::Bytes{protocol})
-      .load(Reg{2}, target)
-      .load(Reg{3}, target_port)
-      .dnat(nft::Family::ipv4, Reg{2}, Reg{3});
+      .load(Reg{0}, target)
+      .load(ip.register_after(Reg{0}), target_port)
+      .dnat(ip.family, Reg{0}, ip.register_after(Reg{0}));
   return rule;
 }
 
 // Redirects UDP, and the connections that SynGate admits. Other packets for the outside are
 // dropped, because this namespace does not forward them.
-Result<void> redirect_egress_to(std::uint16_t tcp_port, std::uint16_t udp_port) {
-  nft::Batch batch(nft::Family::ipv4, "skiff-hub");
+Result<void> redirect_egress_to(const ClusterNetwork& network, std::uint16_t tcp_port,
+                                std::uint16_t udp_port) {
+  nft::Batch batch(nft::ip_header(network.v6).family, "skiff-hub");
   batch.add_table();
   batch.add_chain("out", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat});
-  batch.add_rule("out", egress_rule(kLoopbackIndex, IPPROTO_TCP, tcp_port));
-  batch.add_rule("out", egress_rule(::if_nametoindex(kBridge), IPPROTO_UDP, udp_port));
+  batch.add_rule("out", egress_rule(network, kLoopbackIndex, IPPROTO_TCP, tcp_port));
+  batch.add_rule("out", egress_rule(network, ::if_nametoindex(kBridge), IPPROTO_UDP, udp_port));
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
   return nft::commit(*socket, std::move(batch));
 }
@@ -177,8 +179,10 @@ Result<void> make_bridge() {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
   // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
-  SKIFF_CHECK(ignore_error(Code::not_found,
-                           netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0")));
+  for (const char* tables : {"iptables", "ip6tables"}) {
+    const std::string name = fmt::format("net/bridge/bridge-nf-call-{}", tables);
+    SKIFF_CHECK(ignore_error(Code::not_found, netlink::write_sysctl(name, "0")));
+  }
   // A new namespace inherits these from the host. SynGate depends on all of them being off.
   for (const char* name : {"ip_forward", "conf/all/rp_filter", "conf/lo/rp_filter"}) {
     SKIFF_CHECK(netlink::write_sysctl(std::string("net/ipv4/") + name, "0"));
@@ -188,17 +192,25 @@ Result<void> make_bridge() {
   constexpr std::uint32_t kMtu = 1500;
   SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
   SKIFF_TRY(const auto bridge, route.link(kBridge));
-  const Prefix address{cluster_network().bridge(), cluster_network().machines().length};
-  SKIFF_CHECK(route.add_address(bridge.index, address));
+  if (bridge_networks().back().v6) {
+    for (const char* link : {"all", kBridge}) SKIFF_CHECK(enable_ipv6(link));
+    SKIFF_CHECK(netlink::write_sysctl("net/ipv6/conf/all/forwarding", "0"));
+  }
   SKIFF_CHECK(route.change_link(bridge.index, netlink::LinkChange{.up = true}));
-  return route.add_route(netlink::RouteEntry{.gateway = *IpAddress::parse(machine_address(1)),
-                                             .interface = bridge.index});
+  for (const ClusterNetwork& network : bridge_networks()) {
+    SKIFF_CHECK(route.add_address(bridge.index, {network.bridge(), network.machines().length}));
+    SKIFF_CHECK(route.add_route({.gateway = network.machine(1), .interface = bridge.index}));
+  }
+  return {};
 }
 
 Result<void> route_balancer(int balancer, int machine) {
   SKIFF_TRY(auto route, netlink::Route::open());
-  return route.replace_route({.destination = host_prefix(cluster_network().balancer(balancer)),
-                              .gateway = cluster_network().machine(machine)});
+  for (const ClusterNetwork& network : node_networks()) {
+    SKIFF_CHECK(route.replace_route({.destination = host_prefix(network.balancer(balancer)),
+                                     .gateway = network.machine(machine)}));
+  }
+  return {};
 }
 
 Result<void> set_up_mounts() {
@@ -244,20 +256,23 @@ class NamespaceInit {
   Result<void> begin() {
     SKIFF_CHECK(set_up_mounts());
     SKIFF_CHECK(make_bridge());
-    const std::string bridge = cluster_network().bridge().to_string();
-    SKIFF_TRY(const HostSockets out, open_host_port(bridge, {0, false}));
-    SKIFF_TRY(const HostSockets udp_out, open_host_port(bridge, {0, true}));
-    SKIFF_TRY(const HostSockets dns_tcp, open_host_port(bridge, {53, false}));
-    SKIFF_TRY(const HostSockets dns_udp, open_host_port(bridge, {53, true}));
-    SKIFF_CHECK(redirect_egress_to(port_of(out.ipv4.get()), port_of(udp_out.ipv4.get())));
+    for (const ClusterNetwork& network : bridge_networks()) SKIFF_CHECK(open_egress(network));
+    return {};
+  }
+
+  Result<void> open_egress(const ClusterNetwork& network) {
+    SKIFF_TRY(const UniqueFd out, listen_at_address(network.bridge(), {0, false}));
+    SKIFF_TRY(const UniqueFd udp_out, listen_at_address(network.bridge(), {0, true}));
+    SKIFF_TRY(const UniqueFd dns_tcp, listen_at_address(network.bridge(), {53, false}));
+    SKIFF_TRY(const UniqueFd dns_udp, listen_at_address(network.bridge(), {53, true}));
+    SKIFF_CHECK(redirect_egress_to(network, port_of(out.get()), port_of(udp_out.get())));
     const UniqueFd conntrack(::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER));
     if (!conntrack) return errno_error(errno, "failed to open a netlink socket");
-    SKIFF_TRY(const UniqueFd pings, open_ping_socket(kBridge));
-    SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
-    return send_init_message(control_,
-                             {{"ready"},
-                              {out.ipv4.get(), dns_tcp.ipv4.get(), dns_udp.ipv4.get(), gate.get(),
-                               udp_out.ipv4.get(), conntrack.get(), pings.get()}});
+    SKIFF_TRY(const UniqueFd pings, open_ping_socket(kBridge, network.v6));
+    SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge, network.v6));
+    return send_init_message(control_, {{"ready"},
+                                        {out.get(), dns_tcp.get(), dns_udp.get(), gate.get(),
+                                         udp_out.get(), conntrack.get(), pings.get()}});
   }
 
   void reap(int signal_fd) {
@@ -277,10 +292,10 @@ class NamespaceInit {
   void handle_message(const InitMessage& message) {
     const auto& fields = message.fields;
     if (fields.empty()) return;
-    if (fields[0] == "socket") {
-      const int type = fields.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
-      const UniqueFd fd(::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-      (void)send_init_message(control_, {fields, {fd.get()}});
+    for (const SocketKind kind : SocketKind::all()) {
+      if (fields[0] != "socket" || fields.back() != kind.name()) continue;
+      const Result<UniqueFd> fd = kind.open();
+      (void)send_init_message(control_, {fields, fd ? std::vector{fd->get()} : std::vector<int>()});
       return;
     }
     if (fields[0] == "route" && fields.size() == 3) {
@@ -353,7 +368,9 @@ class NamespaceInit {
 
 }  // namespace
 
-std::string machine_address(int number) { return cluster_network().machine(number).to_string(); }
+std::string machine_address(int number) {
+  return node_networks().front().machine(number).to_string();
+}
 
 Result<void> send_init_message(int fd, const InitMessage& message) {
   std::string text;
@@ -366,7 +383,7 @@ Result<InitMessage> receive_init_message(int fd) {
   std::string text(kMessageBytes, '\0');
   sys::ReceivedBytes received;
   do {
-    received = sys::receive_with_descriptors(fd, text, kMaxDescriptors);
+    received = sys::receive_with_descriptors(fd, text, kEgressSocketCount);
   } while (received.size < 0 && errno == EINTR);
   if (received.size < 0 && errno == EAGAIN)
     return Error{Code::unavailable, "no control message is available yet"};

@@ -17,8 +17,7 @@
 #include "cluster/layer_services.hpp"
 #include "cluster/manager.hpp"
 #include "cluster/operations.hpp"
-#include "egress/datagram_egress.hpp"
-#include "egress/egress.hpp"
+#include "egress/cluster_egress.hpp"
 #include "images/image_host.hpp"
 #include "images/registry.hpp"
 #include "network/host_link.hpp"
@@ -165,13 +164,14 @@ class Supervisor {
  public:
   Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
              PortChoice choice, HostPorts host_ports, std::string program, InitProcess init,
-             sys::Cgroups* cgroups)
+             sys::Cgroups* cgroups, int reservation)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
         choice_(choice),
         host_ports_(std::move(host_ports)),
         program_(std::move(program)),
         cgroups_(cgroups),
+        reservation_(reservation),
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
@@ -196,7 +196,6 @@ class Supervisor {
     co_await images_.stop();
     if (registry_) co_await registry_->stop();
     if (egress_) co_await egress_->stop();
-    if (datagrams_) co_await datagrams_->stop();
   }
 
  private:
@@ -206,13 +205,8 @@ class Supervisor {
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, host_ports_, settings_.address,
                                              cluster_.file("ports"));
     SKIFF_CO_CHECK(open_ports());  // chooses the registry's port
-    egress_ = std::make_unique<EgressProxy>(env_, init_client_, *ports_,
-                                            static_cast<std::uint16_t>(settings_.registry_port));
-    egress_->allow_host_ports(settings_.allow_host_ports);
-    egress_->alias_registry(settings_.original_registry_ports);
-    egress_->start();
-    datagrams_ = std::make_unique<DatagramEgress>(env_, init_client_);
-    datagrams_->start();
+    egress_ = std::make_unique<ClusterEgress>(env_, init_client_, *ports_, settings_,
+                                              UniqueFd(::fcntl(reservation_, F_DUPFD_CLOEXEC, 0)));
     SKIFF_CO_CHECK(start_forwarding());
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_, settings_));
     tasks_.spawn("search domains", follow_search_domains());
@@ -374,7 +368,7 @@ class Supervisor {
         SKIFF_CO_CHECK(files::write_private(cluster_.file("join-token"), token));
       }
       if (shutting_down_) break;
-      const std::string server = fmt::format("https://{}:{}", machine_address(1), settings_.port);
+      const std::string server = "https://" + join_host_port(machine_address(1), settings_.port);
       SKIFF_CO_CHECK(
           start_machine(n, {"--server", server, "--token-file", cluster_.file("join-token")}));
     }
@@ -477,7 +471,7 @@ class Supervisor {
         settings_.node_sizes = reloaded->node_sizes;
         settings_.node_settings = reloaded->node_settings;
         settings_.stopped_nodes = reloaded->stopped_nodes;
-        egress_->allow_host_ports(reloaded->allow_host_ports);
+        egress_->update(*reloaded);
         settings_changed_ = true;
       }
       if (number == SIGINT) exiting_ = shutting_down_ = true;
@@ -493,6 +487,7 @@ class Supervisor {
   HostPorts host_ports_;
   std::string program_;
   sys::Cgroups* cgroups_;
+  int reservation_;  // from claim_network(); it must outlast the namespaces
   RealClock clock_;
   SystemRandom random_;
   metrics::Registry metrics_;
@@ -502,8 +497,7 @@ class Supervisor {
   std::unique_ptr<HostLink> host_link_;
   ImageHost images_;
   std::unique_ptr<client::HttpClient> client_;
-  std::unique_ptr<EgressProxy> egress_;
-  std::unique_ptr<DatagramEgress> datagrams_;
+  std::unique_ptr<ClusterEgress> egress_;
   std::unique_ptr<PortForwarder> ports_;
   std::unique_ptr<LoadBalancers> balancers_;
   std::unique_ptr<LocalRegistry> registry_;
@@ -534,7 +528,7 @@ Result<int> run_supervisor(const LocalCluster& cluster, const std::string& execu
   {
     asio::io_context io(1);
     Supervisor supervisor(io, cluster, settings, choice, HostPorts(cluster, std::move(clusters)),
-                          program, init, cgroups.get());
+                          program, init, cgroups.get(), network_lock.get());
     run_to_completion(io, supervisor.run(&exit_code));
   }  // all processes in the namespaces have exited
   if (cgroups) {

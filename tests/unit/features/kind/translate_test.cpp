@@ -261,7 +261,9 @@ TEST_CASE("what is invalid or cannot be followed is refused by name") {
        "/etc/containerd/config.toml}]}]",
        "does not read"},
       {"nodes: [{extraMounts: [{hostPath: /none/a.sock, containerPath: /a}]}]", "/none/a.sock"},
-      {"networking: {ipFamily: dual}", "ipFamily"},
+      {"networking: {ipFamily: both}", "ipFamily"},
+      {"networking: {podSubnet: 'fd00:1::/56'}", "ipFamily ipv4"},
+      {"networking: {ipFamily: ipv6, serviceSubnet: 10.9.0.0/16}", "ipFamily ipv6"},
       {"networking: {podSubnet: 10.0.0.0}", "10.0.0.0"},
       {"networking: {kubeProxyMode: fast}", "mode"},
       {"featureGates: {Invented: true}", "Invented"},
@@ -298,7 +300,7 @@ TEST_CASE("what is invalid or cannot be followed is refused by name") {
 
 TEST_CASE("one error names all refusals, and a chosen release replaces the images") {
   const std::string old = "nodes: [{image: 'kindest/node:v1.29.0'}]\n";
-  CHECK(split(attempt(old + "networking: {ipFamily: ipv6}").error().message, '\n').size() == 3);
+  CHECK(split(attempt(old + "networking: {ipFamily: both}").error().message, '\n').size() == 3);
   CHECK(contains(attempt(old, api::Release{34})->settings.server_flags, "--emulated-version=1.34"));
 }
 
