@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 COMMANDS = """prepare; up ls pause resume stop start down; save reset clone export; cache node connect;
-completion; open; tour; server; server remove; agent; install uninstall; upgrade; migrate; status; check; check network;
+completion; open; tour; server; server remove; agent; install generalize uninstall; upgrade; migrate; status; check; check network;
 check security; why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo;
 version"""
 

@@ -110,7 +110,6 @@ class Machine(vm.Machine):
         (self.home / "initrd").write_bytes(vm.initramfs(self.home / "root", self.release, modules, INIT, prepare))
         vm.output("mke2fs", "-q", "-t", "ext4", self.home / "disk", "2G")
         docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
-        releases.package(SKIFF, self.home / "package")
 
     def boot(self, clock="utc", kernel_flags="", devices=()):
         self.start(
@@ -516,7 +515,7 @@ def a_hardened_installation_starts_at_boot_and_is_removed():
 
 APP = json.dumps(busybox_pod("app", "exec sleep 9999", container={"image": "local/box:1"}))
 BUILD_IMAGE = f"""mount -t proc proc /proc; mount -t tmpfs tmpfs /run; mount -t devtmpfs devtmpfs /dev
-https_proxy=http://builder.invalid $FILES/package/skiff-linux-amd64 install --no-start
+https_proxy=http://builder.invalid {SKIFF} install --no-start
 test ! -e /etc/skiff.env
 mkdir /var/lib/skiff/preload /var/lib/skiff/manifests
 cp $FILES/box.tar /var/lib/skiff/preload
@@ -615,6 +614,7 @@ def main(names):
     if names == ["fleet"]:
         return sandbox.run_steps(*FLEET_STEPS)
     machine = Machine()
+    releases.package(SKIFF, machine.home / "package")
     if names == ["hardened"]:
         return sandbox.run_steps(*HARDENED_STEPS)
     steps = STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names]

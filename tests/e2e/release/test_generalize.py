@@ -1,13 +1,30 @@
 """Machines that start from copies of one data directory. vm_systemd.py boots such disks."""
 import json
+import os
 import re
 
 import pytest
 
-from common import run, wait_for
+import debian
+from common import SKIFF, run, wait_for
+from images import docker_archive
 from machines import INSTALLED, Machine
 from manifests import busybox_pod, manifest
 from nodes import API_ONLY, Agent, Server
+from systemd_machines import SystemdMachine
+
+BUILD_IMAGE = """mkdir root image work; mount -t overlay -o lowerdir=/,upperdir=image,workdir=work overlay root
+mount -t proc proc root/proc; mount -t tmpfs tmpfs root/run; mount --rbind /dev root/dev
+cp {skiff} app.json app.tar root/run
+mkdir -p root{debian} root/lib/systemd; mount --bind {debian} root{debian}
+ln -sf {debian}/usr/bin/systemctl root/usr/bin; ln -sf {debian}/lib/systemd/systemd root/lib/systemd
+https_proxy=http://builder.invalid chroot root sh -ec '
+  cd /run; ./{name} install --no-start -- --disable dns,ingress
+  mkdir -p /var/lib/skiff/preload /var/lib/skiff/manifests
+  cp app.tar /var/lib/skiff/preload; cp app.json /var/lib/skiff/manifests
+  /usr/local/bin/skiff generalize'
+find image -type c -delete  # the marks of deleted files
+"""
 
 
 def flash(node, golden):
@@ -68,6 +85,29 @@ def test_agents_keep_their_names_while_they_wait_and_join_one_cluster():
         agent.begin()
     server.api.wait_list("node", lambda nodes: len(nodes) == 2)
     assert set(server.api.names("node")) == names
+
+
+@pytest.mark.full
+def test_machines_from_an_image_that_was_built_in_a_chroot_run_its_application(tmp_path):
+    boxes = [SystemdMachine(name) for name in ("one", "two")]
+    docker_archive(tmp_path / "app.tar", "local/app:1", ["sh"])
+    pod = busybox_pod("app", "exec sleep 9999", container={"image": "local/app:1"})
+    (tmp_path / "app.json").write_text(json.dumps(pod))
+    script = BUILD_IMAGE.format(skiff=SKIFF, name=os.path.basename(SKIFF), debian=debian.ROOT)
+    run("unshare", "--mount", "sh", "-ec", script, cwd=tmp_path)
+    assert not (tmp_path / "image/etc/skiff.env").exists(), "it has the proxy of the build machine"
+    for box in boxes:
+        box.shell(
+            f"""hostname same
+            for place in /etc /usr/local /var/lib/skiff; do cp -a {tmp_path}/image$place/. $place; done
+            systemctl daemon-reload; systemctl start multi-user.target"""
+        )
+    names = set()
+    for box in boxes:
+        wait_for("the server", box.path("/var/lib/skiff/kubeconfig").exists)
+        names.add(box.api().wait_ready("app")["spec"]["nodeName"])
+    assert len(names) == 2 and all(name.startswith("same-") for name in names)
+    assert len({box.path("/var/lib/skiff/pki/ca.key").read_text() for box in boxes}) == 2
 
 
 def test_a_name_in_the_configuration_is_refused_and_shared_secrets_are_named():
