@@ -23,7 +23,7 @@ inline constexpr std::size_t kMaxLogLineBytes = 4096;
 
 inline constexpr std::size_t kMaxBytesToProcess = 512 * 1024 * 1024, kMaxBytesToNode = 4096;
 
-inline constexpr Duration kHeartbeatPeriod = 15s;
+inline constexpr Duration kHeartbeatPeriod = 1500ms;
 
 struct Message {
   enum class Kind : std::uint8_t {

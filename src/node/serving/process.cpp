@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "hang_detector.hpp"
 #include "messages.hpp"
 #include "peer.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -18,8 +19,6 @@ namespace {
 
 constexpr Duration kStableRun = 1min;  // of a restarted process
 constexpr Duration kExitDeadline = kDrainTime + 30s;
-// Counted and not timed, so that a pause of the node itself is one period at most.
-constexpr int kMaxSilentPeriods = 4;
 
 // A process that this node is connected to.
 struct Child {
@@ -37,7 +36,7 @@ struct Child {
   bool retired = false;
   bool disconnected = false;
   bool awaits_sync = false;
-  int silent_periods = 0;
+  HangDetector hang_detector;
   std::optional<std::string> exit_cause;
 };
 using ChildPtr = std::shared_ptr<Child>;
@@ -107,7 +106,7 @@ struct Process::State {
 
   Task<void> read_replies(ChildPtr child) {
     while (const Result<Message> message = co_await child->socket.receive()) {
-      child->silent_periods = 0;
+      child->hang_detector.message_received();
       if (message->kind == Message::Kind::report && options.on_report)
         options.on_report(message->body);
       if (message->kind == Message::Kind::sync) child->awaits_sync = false;
@@ -151,6 +150,8 @@ struct Process::State {
                                : "killing a process that does not respond",
                 {{"pid", child->peer.pid}});
       child->peer.kill();
+      // Its replacement does not wait for the exit, which the kernel may delay.
+      ::shutdown(child->socket.native(), SHUT_RDWR);
       co_await until_readable(env.executor, child->peer.pidfd.get());
     }
     if (!child->peer.has_exited()) co_return;
@@ -159,8 +160,9 @@ struct Process::State {
   }
 
   Task<void> wait_for_deadline(ChildPtr child) {
+    const auto usage = [&] { return read_usage(child->peer.pid, child->socket.native()); };
     while (!child->retired) {
-      if (child->silent_periods++ == kMaxSilentPeriods) co_return;
+      if (child->hang_detector.is_hung(usage)) co_return;
       co_await env.clock->sleep_for(kHeartbeatPeriod);
     }
     co_await env.clock->sleep_for(kExitDeadline);
@@ -190,6 +192,7 @@ struct Process::State {
 
   Task<Result<void>> send(ChildPtr child, Message message, int descriptor = -1) {
     if (!child) co_return unavailable("skiff " + options.command + " has exited");
+    child->hang_detector.message_sent();
     co_return co_await child->socket.send(std::move(message), descriptor);
   }
 

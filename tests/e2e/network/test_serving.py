@@ -257,10 +257,22 @@ def test_processes_that_hang_are_replaced_and_idle_ones_are_not(node):
     node.start()
     wait_for("a new DNS process", lambda: replaced(dns))
     (dns,) = serving_processes(node.state, "dns-server")
-    time.sleep(20)  # so that the DNS process is the first to be silent for a minute, but for its heartbeats
     os.kill(proxy, signal.SIGSTOP)
-    wait_for("a new proxy", lambda: replaced(proxy), seconds=120)
+    wait_for("a new proxy", lambda: replaced(proxy))
     assert serving_processes(node.state, "dns-server") == [dns]
+
+
+@pytest.mark.full
+def test_processes_that_are_paused_with_their_node_are_not_replaced(node):
+    processes = serving_processes(node.state)
+    with node.paused():
+        for pid in processes:
+            os.kill(pid, signal.SIGSTOP)
+        time.sleep(10)  # longer than a hang may last
+    for pid in processes:  # after the node
+        os.kill(pid, signal.SIGCONT)
+    wait_until_configured(node, "resumed")
+    assert serving_processes(node.state) == processes
 
 
 @pytest.mark.full
