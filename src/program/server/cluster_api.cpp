@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "server_warnings.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/controlplane/apiserver/apiserver.hpp"
@@ -59,13 +60,14 @@ api::Value common_settings(const daemon::NodeOptions& options, const std::string
 }
 
 // Adds a warning to `status` for each of its healthy servers whose "settings" differ from its own,
-// and their problems with keys, snapshots and webhooks.
+// and their current warnings and problems with keys, snapshots and webhooks.
 Task<void> check_peers(Env env, std::string own_name, const membership::Identity* identity,
                        cmdutil::ClusterStatus* status) {
   for (const cmdutil::ServerStatus& server : status->servers) {
     if (server.name == own_name || !server.healthy) continue;
     const auto theirs = co_await membership::peer_status(env, identity, server.address, 2s);
     if (!theirs || theirs->settings.is_null()) continue;
+    merge_warnings(status->warnings, theirs->warnings);
     std::ranges::copy(theirs->key_troubles, std::back_inserter(status->key_troubles));
     std::ranges::copy(theirs->webhook_troubles, std::back_inserter(status->webhook_troubles));
     for (const std::string& failure : theirs->snapshot_troubles)
@@ -144,6 +146,7 @@ Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
   // A server that removed itself cannot write, and is stopping. Repeating the command on another
   // one releases its name.
   if (removed && name == options_.node_name) co_return api::Value::object({{"removed", name}});
+  (void)co_await record_warnings(&registry_.store(), name, {});  // only those of members are shown
   apiserver::NodeBindings bindings(registry_);
   const Result<void> released = co_await bindings.release_server(name);
   if (!removed && !released) co_return removed.error();
@@ -284,6 +287,7 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   if (!keys)
     out.key_troubles.push_back(
         fmt::format("server {}: {}", options_.node_name, keys.error().message));
+  if (!local) add_recorded_warnings(registry_.store(), options_.node_name, out);
   if (!local) co_await check_peers(env_, options_.node_name, &identity_, &out);
   if (env_.clock->now() < other_cluster_until_) {
     const std::string advice = fmt::format(

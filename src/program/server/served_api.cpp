@@ -2,6 +2,7 @@
 
 #include <memory>
 
+#include "server_warnings.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/memory_policy.hpp"
@@ -101,6 +102,14 @@ Result<apiserver::Options> api_options_of(const ApiInputs& in,
   return o;
 }
 
+Task<cmdutil::StatusWarnings> lasting_warnings(ApiInputs in,
+                                               const membership::SharedTokens* tokens) {
+  cmdutil::StatusWarnings out = in.supervision.warnings();
+  co_await in.append_node_warnings(&out);
+  tokens->append_warnings(out);
+  co_return out;
+}
+
 void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer& tunnels) {
   const Env env = served.context.env;
   const membership::Identity& identity = served.context.identity;
@@ -124,15 +133,21 @@ void mount_endpoints(const ApiInputs& in, const ServedApi& served, TunnelServer&
   for (const char* path : {"/flagz", "/statusz"}) served.server.mount(path, &zpages);
   mux.mount("/", &served.server);
 
+  if (in.datastore.membership->shared()) {
+    supervise(env, "warnings", served.tasks, [env, in, &tokens](TaskGroup& group) {
+      group.spawn("server warnings",
+                  publish_warnings(env, in.datastore.store.get(), in.options.node.node_name,
+                                   std::bind_front(lasting_warnings, in, &tokens)));
+    });
+  }
   served.cluster.extend_status([in, env, &identity, &tokens, &tunnels,
                                 &server = served.server](api::Value* status) -> Task<void> {
-    cmdutil::StatusWarnings out = in.supervision.warnings();
-    co_await in.append_node_warnings(&out);
-    tokens.append_warnings(out);
+    cmdutil::StatusWarnings out = co_await lasting_warnings(in, &tokens);
     agent::append_ca_expiry(identity.published_ca_pem, env.clock->wall(), out);
     append_low_memory(in.options.node.node_name, out);
-    for (const auto& warning : out)
-      status->member("warnings").push_back(api::encode_record(warning));
+    if (const auto others = api::decode_record<cmdutil::StatusWarnings>((*status)["warnings"]))
+      merge_warnings(out, *others);
+    if (!out.empty()) status->set("warnings", api::encode_record(out));
     for (const std::string& failure : server.failing_webhooks()) {
       status->member("webhookTroubles")
           .push_back(fmt::format("server {}: {}", in.options.node.node_name, failure));
