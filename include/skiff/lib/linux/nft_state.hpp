@@ -5,7 +5,9 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "skiff/lib/linux/nft_intervals.hpp"
@@ -61,6 +63,10 @@ struct Changes {
 
 class RulesetState {
  public:
+  RulesetState() = default;
+  RulesetState(RulesetState&&) = default;  // a copy would point into the original
+  RulesetState& operator=(RulesetState&&) = default;
+
   // Replaces the entries of `owner`; empty `items` removes the owner. If owners disagree about a
   // slot, the first by name wins.
   void set(const std::string& owner, Items items);
@@ -80,19 +86,40 @@ class RulesetState {
     std::size_t owners = 0;
     bool written = false;
   };
+  // One owner's element, packed, because addresses and ports multiply to very many.
+  struct Claim {
+    std::string_view slot() const { return std::string_view(bytes).substr(0, slot_size); }
+    std::string_view value() const { return std::string_view(bytes).substr(slot_size); }
+
+    std::string bytes;  // sorts by Slot
+    std::size_t slot_size = 0;
+    const std::string* owner = nullptr;  // a key of `owners_`
+  };
+  struct BySlotAndOwner {
+    using is_transparent = void;
+    bool operator()(const Claim& a, const Claim& b) const;
+    bool operator()(const Claim& a, std::string_view slot) const { return a.slot() < slot; }
+  };
+  using Claims = std::set<Claim, BySlotAndOwner>;
+  struct Owned {
+    std::map<std::string, RulesPtr> chains;
+    std::vector<Claims::const_iterator> claims;  // by slot
+    IntervalSets sets;
+  };
   void take_sets(Changes& changes);
-  void set_element(const Slot& slot, const std::string& owner,
-                   const std::optional<ElementValue>& data);
-  std::optional<ElementValue> effective(const Slot& slot) const;
+  void set_elements(const std::string& owner, Owned& owned,
+                    const std::map<Slot, ElementValue>& elements);
+  std::string_view effective(std::string_view slot) const;  // the packed value; "" if it has none
+  void touch_slot(std::string_view slot);
   void touch_chain(const std::string& name);
 
-  std::map<std::string, Items> owners_;
-  std::map<Slot, std::map<std::string, ElementValue>> slots_;
+  std::map<std::string, Owned> owners_;
+  Claims claims_;
   std::map<std::string, Chain> chains_;
   std::map<std::string, SharedSet> sets_;
   // Previous values of the entries modified since changes were last taken.
-  std::map<Slot, std::optional<ElementValue>> slots_before_;
-  std::map<std::string, RulesPtr> chains_before_;  // null: did not exist
+  std::map<std::string, std::string> slots_before_;  // packed
+  std::map<std::string, RulesPtr> chains_before_;    // null: did not exist
 };
 
 }  // namespace skiff::nft

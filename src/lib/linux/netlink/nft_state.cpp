@@ -8,8 +8,32 @@ bool same_rules(const RulesPtr& a, const RulesPtr& b) {
   return a == b || (a != nullptr && b != nullptr && *a == *b);
 }
 
-Element element(const Slot& slot, const ElementValue& data) {
-  return {slot.key, data.value, data.verdict, ""};
+// A packed slot is the set's name, a zero and the key. A packed value is the size of the bytes, the
+// bytes, and the verdict's type and chain, if any. Returns the size of the slot.
+std::size_t pack_element(const Slot& slot, const ElementValue& data, std::string& out) {
+  const auto text_of = [](const Bytes& bytes) {
+    return std::string_view(reinterpret_cast<const char*>(bytes.data()), bytes.size());
+  };
+  SKIFF_ENSURE(data.value.size() <= UINT8_MAX, "the value of an nftables element is too long");
+  out.assign(slot.set).append(1, '\0').append(text_of(slot.key));
+  const std::size_t slot_size = out.size();
+  out.append(1, static_cast<char>(data.value.size())).append(text_of(data.value));
+  if (data.verdict)
+    out.append(1, static_cast<char>(data.verdict->type)).append(data.verdict->chain);
+  return slot_size;
+}
+
+void add_packed_element(std::string_view slot, std::string_view value,
+                        std::map<std::string, std::vector<Element>>& by_set) {
+  const std::string set(slot.substr(0, slot.find('\0')));
+  const std::string_view key = slot.substr(set.size() + 1);
+  const std::string_view bytes = value.substr(1, static_cast<std::uint8_t>(value[0]));
+  const std::string_view verdict = value.substr(1 + bytes.size());
+  Element& element = by_set[set].emplace_back();
+  element.key.assign(key.begin(), key.end());
+  element.value.assign(bytes.begin(), bytes.end());
+  if (!verdict.empty())
+    element.verdict = {static_cast<Verdict::Type>(verdict[0]), std::string(verdict.substr(1))};
 }
 
 }  // namespace
@@ -34,23 +58,44 @@ void Changes::write(Batch& batch) const {
   for (const auto& name : dropped_sets) batch.delete_set(name);
 }
 
-std::optional<ElementValue> RulesetState::effective(const Slot& slot) const {
-  const auto it = slots_.find(slot);
-  if (it == slots_.end()) return std::nullopt;
-  return it->second.begin()->second;
+bool RulesetState::BySlotAndOwner::operator()(const Claim& a, const Claim& b) const {
+  const int order = a.slot().compare(b.slot());
+  return order != 0 ? order < 0 : *a.owner < *b.owner;
 }
 
-void RulesetState::set_element(const Slot& slot, const std::string& owner,
-                               const std::optional<ElementValue>& data) {
-  slots_before_.try_emplace(slot, effective(slot));
-  if (data) {
-    slots_[slot].insert_or_assign(owner, *data);
-    return;
+std::string_view RulesetState::effective(std::string_view slot) const {
+  const auto first = claims_.lower_bound(slot);
+  return first != claims_.end() && first->slot() == slot ? first->value() : "";
+}
+
+void RulesetState::touch_slot(std::string_view slot) {
+  const auto [before, is_first] = slots_before_.try_emplace(std::string(slot));
+  if (is_first) before->second = effective(slot);
+}
+
+void RulesetState::set_elements(const std::string& owner, Owned& owned,
+                                const std::map<Slot, ElementValue>& elements) {
+  const std::vector<Claims::const_iterator> before = std::exchange(owned.claims, {});
+  owned.claims.reserve(elements.size());
+  auto old = before.begin();
+  const auto drop_old = [&] {
+    touch_slot((*old)->slot());
+    claims_.erase(*old++);
+  };
+  std::string bytes;
+  for (const auto& [slot, data] : elements) {
+    const std::size_t slot_size = pack_element(slot, data, bytes);
+    const std::string_view packed_slot = std::string_view(bytes).substr(0, slot_size);
+    while (old != before.end() && (*old)->slot() <= packed_slot && (*old)->bytes != bytes)
+      drop_old();
+    if (old != before.end() && (*old)->bytes == bytes) {
+      owned.claims.push_back(*old++);
+      continue;
+    }
+    touch_slot(packed_slot);
+    owned.claims.push_back(claims_.insert({bytes, slot_size, &owner}).first);
   }
-  const auto it = slots_.find(slot);
-  if (it == slots_.end()) return;
-  it->second.erase(owner);
-  if (it->second.empty()) slots_.erase(it);
+  while (old != before.end()) drop_old();
 }
 
 void RulesetState::touch_chain(const std::string& name) {
@@ -59,20 +104,15 @@ void RulesetState::touch_chain(const std::string& name) {
 }
 
 void RulesetState::set(const std::string& owner, Items items) {
-  Items& old = owners_[owner];
+  const auto entry = owners_.try_emplace(owner).first;
+  Owned& old = entry->second;
   for (auto& [name, set] : items.sets) {
     SharedSet& shared = sets_.try_emplace(name, SharedSet{set}).first->second;
     ++shared.owners;
     set = shared.set;  // one copy for all owners
   }
   for (const auto& [name, set] : old.sets) --sets_.at(name).owners;
-  for (const auto& [slot, data] : old.elements) {
-    if (!items.elements.contains(slot)) set_element(slot, owner, std::nullopt);
-  }
-  for (const auto& [slot, data] : items.elements) {
-    const auto it = old.elements.find(slot);
-    if (it == old.elements.end() || !(it->second == data)) set_element(slot, owner, data);
-  }
+  set_elements(entry->first, old, items.elements);
   for (const auto& [name, rules] : items.chains) {
     const bool had = old.chains.contains(name);
     if (had && same_rules(old.chains.at(name), rules)) continue;
@@ -88,9 +128,10 @@ void RulesetState::set(const std::string& owner, Items items) {
     if (--it->second.owners == 0) chains_.erase(it);
   }
   if (items.chains.empty() && items.elements.empty() && items.sets.empty()) {
-    owners_.erase(owner);
+    owners_.erase(entry);
   } else {
-    old = std::move(items);
+    old.chains = std::move(items.chains);
+    old.sets = std::move(items.sets);
   }
 }
 
@@ -114,14 +155,14 @@ Changes RulesetState::take_changes() {
       changes.chains.push_back({name, before == nullptr, current->second.rules});
     }
   }
-  for (const auto& [slot, before] : slots_before_) {
-    const auto current = effective(slot);
+  for (auto it = slots_before_.begin(); it != slots_before_.end(); it = slots_before_.erase(it)) {
+    const auto& [slot, before] = *it;
+    const std::string_view current = effective(slot);
     if (before == current) continue;
-    if (before) changes.removed[slot.set].push_back(element(slot, *before));
-    if (current) changes.added[slot.set].push_back(element(slot, *current));
+    if (!before.empty()) add_packed_element(slot, before, changes.removed);
+    if (!current.empty()) add_packed_element(slot, current, changes.added);
   }
   chains_before_.clear();
-  slots_before_.clear();
   return changes;
 }
 
@@ -130,11 +171,13 @@ Changes RulesetState::take_everything() {
   for (auto& [name, shared] : sets_) shared.written = false;
   take_sets(changes);
   for (const auto& [name, chain] : chains_) changes.chains.push_back({name, true, chain.rules});
-  for (const auto& [slot, owners] : slots_) {
-    changes.added[slot.set].push_back(element(slot, owners.begin()->second));
-  }
   chains_before_.clear();
   slots_before_.clear();
+  std::string_view previous;
+  for (const Claim& claim : claims_) {
+    if (std::exchange(previous, claim.slot()) != claim.slot())
+      add_packed_element(claim.slot(), claim.value(), changes.added);
+  }
   return changes;
 }
 

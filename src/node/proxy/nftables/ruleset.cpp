@@ -75,12 +75,14 @@ class ItemsWriter {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
     ElementValue element;
+    element.value.reserve(5 * sizeof(std::uint32_t));
     for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds}) {
       nft::append_mark(element.value, v);
     }
     for (const std::uint8_t byte : flags_word(target_port_, flags)) element.value.push_back(byte);
     items_.elements[std::move(slot)] = std::move(element);
     if (count == 0) return;  // the base rules have the verdict for empty pools
+    if (!with_picker_.emplace(frontend, count).second) return;
     Slot picker{picker_map(frontend), {}};
     nft::append_mark(picker.key, shape.count);
     nft::append_mark(picker.key, shape.affinity_seconds);
@@ -139,6 +141,7 @@ class ItemsWriter {
   Pickers& pickers_;
   std::uint16_t target_port_;
   Items items_;
+  std::set<std::pair<FrontendKind, std::uint32_t>> with_picker_;  // by the pool's size
 };
 
 // Adds the node port, external IPs and load balancer IPs.
