@@ -1,6 +1,6 @@
-#!/usr/bin/env python3
-"""./dev bench saves: the time from `skiff up` until cert-manager's webhook answers through the API server, when cert-manager is
-installed with Helm, and when the cluster starts from a named save that has it. Both have the images' layers in the cache.
+"""./dev bench saves: the time from `skiff up` until cert-manager's webhook answers through the API server, when
+cert-manager is installed with Helm, and when the cluster starts from a named save that has it. Both have the images'
+layers in the cache.
 
 It needs a checkout of cert-manager, with its programs in bin:
 
@@ -10,10 +10,8 @@ import os
 import pathlib
 import shutil
 import statistics
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import images
 import sandbox
 import tools

@@ -19,7 +19,8 @@ HOST_IN_CLUSTER = "fd00:41:0:1::1"
 ASK = """import socket, sys
 kind, host, port = sys.argv[1:]
 try:
-    family, kind, _, _, to = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM if kind == "udp" else socket.SOCK_STREAM)[0]
+    kind = socket.SOCK_DGRAM if kind == "udp" else socket.SOCK_STREAM
+    family, _, _, _, to = socket.getaddrinfo(host, port, type=kind)[0]
     s = socket.socket(family, kind); s.settimeout(2); s.connect(to)
     s.send(b"?" * (kind == socket.SOCK_DGRAM)); print(s.recv(99).decode())
 except OSError as problem:
@@ -216,7 +217,8 @@ class TestRoot(Clusters):
 @pytest.mark.full
 def test_nodes_of_ipv6_join_a_cluster_of_skiff_up(external):
     user = LocalUser(UID)
-    assert "--cluster-cidr is ipv4" in user.refused("up --ip-family dual -- --cluster-cidr 10.50.0.0/16 --service-cidr 10.51.0.0/16")
+    ranges = "--cluster-cidr 10.50.0.0/16 --service-cidr 10.51.0.0/16"
+    assert "--cluster-cidr is ipv4" in user.refused("up --ip-family dual -- " + ranges)
     user.skiff("up --ip-family ipv6 --nodes 2")
     api = Api.from_kubeconfig(user.config, "skiff")
     start_pods(api, demo_pod("web", {"ports": [{"containerPort": PORT, "hostPort": 7110}]}, nodeName="node-2"))
