@@ -145,12 +145,13 @@ void translate_nodes(const Config& config, Translation& out) {
 // The subnets and the proxy mode are part of kubeadm's documents.
 void translate_network(const Networking& networking, Translation& out) {
   const std::string& family = networking.ip_family;
-  if (family != "ipv4" && family != "ipv6" && family != "dual")
+  const bool has_one_family = family == "ipv4" || family == "ipv6";
+  if (!has_one_family && family != "dual")
     out.findings.refuse("networking.ipFamily " + family, "expected ipv4, ipv6 or dual");
   for (const auto& [field, subnet] : {std::pair("podSubnet", networking.pod_subnet),
                                       std::pair("serviceSubnet", networking.service_subnet)}) {
     const auto ranges = netlink::Ranges::parse(subnet);  // finish_flags() reports an error
-    if (!ranges || family == "dual" || !ranges->of(family == "ipv4")) continue;
+    if (!ranges || !has_one_family || !ranges->of(family == "ipv4")) continue;
     out.findings.refuse(fmt::format("networking.{} {}", field, subnet),
                         "expected one range of the ipFamily " + family);
   }

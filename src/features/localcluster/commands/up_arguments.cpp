@@ -117,8 +117,7 @@ void add_up_flags(cmdutil::Flags& f, UpArguments& a) {
         "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
   f.add("network", &v.network, "NAME",
         "let your clusters with this NAME reach each other; none leaves it (default for a new "
-        "cluster: "
-        "$SKIFF_NETWORK, or else none)",
+        "cluster: $SKIFF_NETWORK, or else none)",
         parse_network_name);
   f.add("mounts", &v.mounts, "SOURCE[:TARGET[:MODE]],...",
         "host paths to share with all nodes; MODE is ro, or squash to let every user write as you",
