@@ -9,6 +9,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "validation/changed_fields.hpp"
 #include "validation/devices.hpp"
 #include "validation/pod_annotations.hpp"
 #include "validation/validation.hpp"
@@ -287,16 +288,6 @@ void restore_gated_changes(Editor<corev1::PodSpec> restored, corev1::PodSpec now
     restored.set_affinity(if_set(old));
 }
 
-std::string changed_fields(const Value& now, const Value& before) {
-  std::string out;
-  auto add_field = [&](std::string_view name) { out += "\n  spec." + std::string(name); };
-  for (const Member& m : now.members())
-    if (before[m.name] != m.value) add_field(m.name);
-  for (const Member& m : before.members())
-    if (!now.has(m.name)) add_field(m.name);
-  return out;
-}
-
 void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
   constexpr const char* kFixedCount = "pod updates may not add or remove containers";
   if (now.containers().size() != before.containers().size())
@@ -322,7 +313,7 @@ void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec 
     spec.set_termination_grace_period_seconds(before.termination_grace_period_seconds());
   if (*restored != before)
     errors.forbidden("spec", std::string(kImmutableSpecMessage) +
-                                 changed_fields(restored.json(), before.json()));
+                                 changed_fields("spec", restored.json(), before.json()));
 }
 
 void check_ephemeral_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec before) {
@@ -435,7 +426,7 @@ void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::Pod pod) {
   check_and_restore_resources(errors, "spec", restored.edit(), before);
   if (*restored != before)
     errors.forbidden("spec", "only cpu and memory resources are mutable" +
-                                 changed_fields(restored.json(), before.json()));
+                                 changed_fields("spec", restored.json(), before.json()));
 }
 
 // Rules that do not apply to templates, because they depend on admission or on the pod's name.

@@ -8,6 +8,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "validation/changed_fields.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -78,7 +79,8 @@ void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim
   if (*restored != before)
     errors.forbidden("spec",
                      "spec is immutable after creation except resources.requests and "
-                     "volumeAttributesClassName for bound claims");
+                     "volumeAttributesClassName for bound claims" +
+                         changed_fields("spec", restored.json(), before.json()));
 }
 
 void check_claim(const Subject& s) {
@@ -153,8 +155,10 @@ std::size_t check_volume_sources(FieldErrors& errors, corev1::PersistentVolumeSp
         old.is_set() && (is_field(m, spec.csi()) ? !is_same_source(spec.csi(), old.spec().csi())
                                                  : m.value != old.spec().json()[m.name]);
     if (changed)
-      errors.forbidden("spec.persistentvolumesource",
-                       "spec.persistentvolumesource is immutable after creation");
+      errors.forbidden(
+          "spec.persistentvolumesource",
+          "spec.persistentvolumesource is immutable after creation" +
+              changed_fields("spec." + std::string(m.name), m.value, old.spec().json()[m.name]));
     // Upstream does not check flexVolume against the sources before it, which include quobyte.
     const bool unchecked = is_field(m, spec.flex_volume()) ||
                            (is_field(m, spec.quobyte()) && spec.has_flex_volume() && count == 1);

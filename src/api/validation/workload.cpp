@@ -3,6 +3,7 @@
 
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/selector.hpp"
+#include "validation/changed_fields.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -192,7 +193,8 @@ void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
                      "updates to statefulset spec for fields other than 'replicas', 'ordinals', "
                      "'template', 'updateStrategy', 'revisionHistoryLimit', "
                      "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are "
-                     "forbidden");
+                     "forbidden" +
+                         changed_fields("spec", restored.json(), before.json()));
 }
 
 // The effective pod template: each claim template becomes a volume, which replaces one of the same

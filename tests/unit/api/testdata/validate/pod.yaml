@@ -232,7 +232,7 @@ causes: []
 row: another command
 update: true
 ops: [{op: add, path: /spec/containers/0/command, value: [x]}]
-causes: ["spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n  spec.containers"]
+causes: ["spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n  spec.containers[0].command: (unset) -> [\"x\"]"]
 ---
 row: one container more
 update: true
@@ -253,7 +253,7 @@ old_merge: {spec: {schedulingGates: [{name: a.b/c}]}}
 merge: {spec: {schedulingGates: [{name: a.b/d}]}}
 causes:
 - "spec.schedulingGates: Forbidden: only deletion is allowed, but found new scheduling gate 'a.b/d'"
-- "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n  spec.schedulingGates"
+- "spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n  spec.schedulingGates[0].name: \"a.b/c\" -> \"a.b/d\""
 ---
 row: a gate is removed
 update: true

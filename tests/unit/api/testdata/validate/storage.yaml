@@ -24,7 +24,7 @@ causes: []
 row: it does not change
 update: true
 merge: {spec: {accessModes: [ReadWriteMany]}}
-causes: ["spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"]
+causes: ["spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n  spec.accessModes[0]: \"ReadWriteOnce\" -> \"ReadWriteMany\""]
 ---
 row: it grows
 update: true

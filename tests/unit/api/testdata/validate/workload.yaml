@@ -114,7 +114,7 @@ causes: []
 row: what may not
 update: true
 merge: {spec: {serviceName: other}}
-causes: ["spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"]
+causes: ["spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden\n  spec.serviceName: \"db\" -> \"other\""]
 ---
 row: policies
 merge: {spec: {podManagementPolicy: Sometimes, updateStrategy: {type: Odd}}}
