@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "authz/access_webhook.hpp"
+#include "authz/missing_rules.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -47,6 +48,17 @@ Error missing_role(const api::Resource& bindings, const std::string& name) {
   details->causes.push_back({"RoleNotFound", "the role does not exist", "roleRef"});
   error.details = std::move(details);
   return error;
+}
+
+Result<bool> holds_rules(const std::vector<const PolicyRule*>& owned,
+                         const std::vector<PolicyRule>& rules) {
+  Budget comparisons(30'000'000);
+  const bool holds = std::ranges::all_of(
+      rules, [&](const PolicyRule& rule) { return PolicyRule::covered(rule, owned, comparisons); });
+  if (holds || !comparisons.exceeded()) return holds;
+  return Error{Code::forbidden,
+               "failed to check the role for privilege escalation: too many rules to compare; "
+               "split the role"};
 }
 
 }  // namespace
@@ -163,23 +175,22 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
   } else {
     if (checks.allows(user, a)) return {};
     granted = PolicyRule::parse(rbacv1::Role(doc).rules());
-    // It can aggregate the rules of any role.
-    if (aggregates(&doc) || aggregates(old)) granted = {kEverything, kEveryUrl};
   }
   const auto owned = rbac_.rules_for(user, ns);
-  Budget comparisons(30'000'000);
-  for (const PolicyRule& rule : granted) {
-    if (PolicyRule::covered(rule, owned, comparisons)) continue;
-    if (comparisons.exceeded()) {
-      return Error{Code::forbidden,
-                   "failed to check the role for privilege escalation: too many rules to compare; "
-                   "split the role"};
-    }
-    std::string message = std::string(resource.plural) + "." + std::string(resource.group) + " \"" +
-                          name + "\" is forbidden: user \"" + user.name +
-                          "\" is attempting to grant RBAC permissions not currently held";
-    return Error{Code::forbidden, std::move(message)};
+  const auto refuse = [&](const std::string& reason) {
+    return Error{Code::forbidden, fmt::format(R"({}.{} "{}" is forbidden: {})", resource.plural,
+                                              resource.group, name.view(), reason)};
+  };
+  SKIFF_TRY(const bool holds_granted, holds_rules(owned, granted));
+  if (!holds_granted) {
+    return refuse(fmt::format(
+        "user \"{}\" (groups={}) is attempting to grant RBAC permissions not currently held:\n{}",
+        user.name, quoted_list(user.groups), describe_missing_rules(granted, owned)));
   }
+  if (binding || !(aggregates(&doc) || aggregates(old))) return {};
+  // It can aggregate the rules of any role.
+  SKIFF_TRY(const bool holds_all, holds_rules(owned, {kEverything, kEveryUrl}));
+  if (!holds_all) return refuse("must have cluster-admin privileges to use the aggregationRule");
   return {};
 }
 
