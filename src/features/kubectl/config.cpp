@@ -2,6 +2,7 @@
 #include "verbs.hpp"
 
 #include "config_edits.hpp"
+#include "global_flags.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -131,6 +132,7 @@ Result<void> parse_config_command(cmdutil::CommandLine& line, Request& r, Config
   field("password", "TEXT", "password for basic authentication");
   line.add("embed-certs", &flags.embed_certs, "",
            "store the content of the files, not their paths");
+  add_compatibility_flags(line);
   const std::vector<cmdutil::CommandLine::Subcommand> subcommands = {
       {"view", {0}, {"output", "template", "raw", "minify"}},
       {"current-context"},

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 
+#include "global_flags.hpp"
 #include "output.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -25,7 +26,7 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   // The value of one of these may be the name of a verb: `-n logs get pods`.
   constexpr std::string_view kFlagsWithNames =
       "-n --namespace --context --kubeconfig --cluster --user --as -l --selector -c --container "
-      "-f --filename";
+      "-f --filename --cache-dir --token";
   const auto before = std::ranges::adjacent_find(args, [&](const auto& previous, const auto& word) {
     return verb_named(word) != nullptr && !lists_verb(kFlagsWithNames, previous);
   });
@@ -148,16 +149,37 @@ bool needs_no_cluster(const Request& r) {
          r.options.from.empty() && r.kubeconfig.empty() && r.context.empty();
 }
 
-Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session*)> verb,
+Result<client::ClusterAccess> choose_access(const Request& r, const ConnectionFlags& connection) {
+  Result<client::ClusterAccess> access = find_access(r);
+  const bool needs_no_kubeconfig =
+      !connection.server.empty() && r.kubeconfig.empty() && r.context.empty();
+  if (!access && (needs_no_cluster(r) || needs_no_kubeconfig)) access = client::ClusterAccess();
+  if (access) SKIFF_CHECK(connection.apply(*access));
+  return access;
+}
+
+using VerbFunction = std::function<Task<Result<int>>(Session*)>;
+
+// The server must answer within `limit`, which also ends a watch or a log stream. 0: no limit.
+Task<Result<int>> run_within(Session* session, Duration limit, VerbFunction verb) {
+  const Request& r = session->request;
+  if (limit <= Duration::zero() || r.dry_run == DryRun::client) co_return co_await verb(session);
+  const auto answer = co_await session->client.request({.url = "/version", .timeout = limit});
+  if (!answer) co_return unavailable(answer.error().message);
+  if (!r.watch && !r.follow) co_return co_await verb(session);
+  const auto ended = co_await race_for(verb(session), session->env.clock->sleep_for(limit));
+  co_return ended.value_or(0);
+}
+
+Task<void> run(Env env, Request request, ConnectionFlags connection, VerbFunction verb,
                int* exit_code) {
-  auto access = find_access(request);
-  if (!access && needs_no_cluster(request)) access = client::ClusterAccess();
+  auto access = choose_access(request, connection);
   Result<int> result = 1;
   const int failure_code =
       request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
   if (access) {
     Session session(env, std::move(*access), std::move(request));
-    result = co_await verb(&session);
+    result = co_await run_within(&session, connection.request_timeout, verb);
     if (result && session.failed) result = failure_code;
     if (const Result<void> written = flush_output(); result && !written) result = written.error();
   } else {
@@ -169,6 +191,13 @@ Task<void> run(Env env, Request request, std::function<Task<Result<int>>(Session
   }
   print_err("{}\n", error_line(result.error()));
   *exit_code = failure_code;
+}
+
+int run_connected(Request request, const ConnectionFlags& connection, const VerbFunction& verb) {
+  int exit_code = 1;
+  run_standalone(
+      [&](Env env) { return run(env, std::move(request), connection, verb, &exit_code); });
+  return exit_code;
 }
 
 }  // namespace
@@ -199,6 +228,9 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     return unknown_verb(request.verb);
   }
   add_flags(line, request);
+  ConnectionFlags connection;
+  connection.add_to(line);
+  add_compatibility_flags(line);
   SKIFF_TRY(request.arguments, line.parse(usage_text(), {0, cmdutil::CommandLine::kUnlimited}));
   if (entry == nullptr) return line.usage_error();
   // For verbs that take no command line, "--" only ends the flags.
@@ -213,7 +245,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
     print_out("Client Version: skiff\n");
     return 0;
   }
-  if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
+  if (entry->run != nullptr) return run_connected(std::move(request), connection, entry->run);
   const std::string script =
       completion_script(request.arguments.empty() ? "" : request.arguments[0]);
   print_to(script.empty() ? stderr : stdout, "{}",
@@ -222,9 +254,7 @@ Result<int> kubectl_main(cmdutil::CommandLine& line) {
 }
 
 int run_verb(Request request, const std::function<Task<Result<int>>(Session*)>& verb) {
-  int exit_code = 1;
-  run_standalone([&](Env env) { return run(env, std::move(request), verb, &exit_code); });
-  return exit_code;
+  return run_connected(std::move(request), {}, verb);
 }
 
 }  // namespace skiff::kubectl

@@ -329,12 +329,14 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
 std::string error_line(const Error& error) {
   const Code code = error.code;
   if (code == Code::bad_request || code == Code::unavailable) return "error: " + error.message;
-  for (const Code named :
-       {Code::not_found, Code::already_exists, Code::conflict, Code::forbidden}) {
-    if (code == named)
-      return fmt::format("Error from server ({}): {}", status_reason(code), error.message);
-  }
-  std::string text = "Error from server: " + error.message;
+  // The client makes errors with these codes too, and they are no reason that the server gave.
+  const bool has_reason = code != Code::internal && code != Code::timeout && code != Code::canceled;
+  std::string text =
+      fmt::format("Error from server{}: {}",
+                  has_reason ? fmt::format(" ({})", status_reason(code)) : "", error.message);
+  if (code == Code::not_found || code == Code::already_exists || code == Code::conflict ||
+      code == Code::forbidden)
+    return text;
   for (const Cause& cause : error.details ? error.details->causes : std::vector<Cause>())
     if (error.message.find(cause.message) == std::string::npos)  // as in a webhook's denial
       text += fmt::format("\n* {}: {}", cause.field, cause.message);

@@ -8,6 +8,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/program/cmdutil/quoting.hpp"
+#include "skiff/program/cmdutil/temp_directory.hpp"
 #include "user_programs.hpp"
 #include "verbs.hpp"
 #include "write.hpp"
@@ -17,25 +18,6 @@ namespace {
 
 namespace fs = std::filesystem;
 using api::Value;
-
-// A temporary directory that is removed when the command ends.
-class TempDirectory {
- public:
-  explicit TempDirectory(const std::string& name) {
-    path_ = variable_or("TMPDIR", "/tmp") + "/" + name + "-XXXXXX";
-    if (::mkdtemp(path_.data()) == nullptr) path_.clear();
-  }
-  ~TempDirectory() {
-    std::error_code ec;
-    if (!path_.empty()) fs::remove_all(path_, ec);
-  }
-  TempDirectory(const TempDirectory&) = delete;
-  TempDirectory& operator=(const TempDirectory&) = delete;
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-};
 
 std::string file_name(const api::Resource& r, const Value& object) {
   const api::ObjectView view(object);
@@ -89,10 +71,8 @@ Result<void> write_diff_input(const std::string& path, const Value& object) {
 
 Task<Result<int>> run_diff(Session* s) {
   SKIFF_CO_TRY(const std::vector<Value> objects, co_await find_manifests(s));
-  const TempDirectory live("LIVE");
-  const TempDirectory merged("MERGED");
-  if (live.path().empty() || merged.path().empty())
-    co_return bad_request("failed to create a temporary directory");
+  SKIFF_CO_TRY(const auto live, cmdutil::TempDirectory::create("LIVE"));
+  SKIFF_CO_TRY(const auto merged, cmdutil::TempDirectory::create("MERGED"));
   s->request.dry_run = DryRun::server;
   for (const Value& object : objects) {
     const api::Resource& r = *resource_of(*s, object);

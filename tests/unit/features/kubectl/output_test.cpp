@@ -77,10 +77,10 @@ TEST_CASE("JSONPath templates and custom columns") {
 
 TEST_CASE("an error shows each of its causes once") {
   Error error = invalid("denied: too long");
-  CHECK(error_line(error) == "Error from server: denied: too long");
+  CHECK(error_line(error) == "Error from server (Invalid): denied: too long");
   error.details = std::make_shared<ErrorDetails>(
       ErrorDetails{.causes = {{"", "too long", "spec.a"}, {"", "too small", "spec.b"}}});
-  CHECK(error_line(error) == "Error from server: denied: too long\n* spec.b: too small");
+  CHECK(error_line(error) == "Error from server (Invalid): denied: too long\n* spec.b: too small");
 }
 
 }  // namespace output_test
