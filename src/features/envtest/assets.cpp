@@ -2,12 +2,13 @@
 
 #include <unistd.h>
 
-#include <cstdlib>
-
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/cmdutil/stand_in.hpp"
+#include "skiff/program/cmdutil/temp_directory.hpp"
 
 namespace skiff::envtest {
 namespace {
@@ -17,16 +18,79 @@ namespace fs = std::filesystem;
 // Beside the links: the default of --emulated-version.
 constexpr const char* kReleaseFile = "emulated-version";
 
-Result<void> link_to(const fs::path& target, const fs::path& link) {
+constexpr const char* kEnvtestUsage =
+    "usage: skiff envtest [FLAGS] [DIRECTORY] [-- COMMAND...]\n\n"
+    "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
+    "kube-apiserver: skiff envtest -- make test. Fails if skiff did not serve them.\n\n"
+    "Without COMMAND, only creates the symlinks in DIRECTORY, by default in\n"
+    "~/.cache/skiff/envtest, and prints its path for KUBEBUILDER_ASSETS.\n";
+
+bool is_real_program(const fs::path& path) {
   std::error_code ec;
-  if (fs::read_symlink(link, ec) == target) return {};
-  // Other suites may be starting just now.
-  const fs::path fresh = fmt::format("{}.new-{}", link.string(), ::getpid());
-  fs::remove(fresh, ec);
-  fs::create_symlink(target, fresh, ec);
-  if (!ec) fs::rename(fresh, link, ec);
-  if (ec) return errno_error(ec.value(), "failed to create " + link.string());
-  return {};
+  return fs::is_regular_file(path, ec) && ::access(path.c_str(), X_OK) == 0 &&
+         !cmdutil::may_be_own_executable(path) && fs::canonical(path, ec).filename() != "skiff";
+}
+
+// The first program of this name in PATH that is neither skiff nor in `assets`. Links are not
+// resolved, because the shims of version managers depend on their name.
+std::optional<fs::path> find_real_program(const char* name, const fs::path& assets) {
+  for (const auto& entry : split_nonempty<std::string>(cmdutil::getenv_or_empty("PATH"), ":")) {
+    std::error_code ec;
+    const fs::path path = fs::absolute(entry, ec) / name;
+    if (is_real_program(path) && !fs::equivalent(entry, assets, ec)) return path;
+  }
+  return std::nullopt;
+}
+
+fs::path default_assets_directory(const std::string& version) {
+  return cmdutil::cache_directory() / (version.empty() ? "envtest" : "envtest-" + version);
+}
+
+// DownloadBinaryAssets and setup-envtest keep each version in a folder like 1.35.0-linux-amd64.
+Result<std::optional<api::Release>> release_in_name(const fs::path& directory) {
+  const std::string name = fs::path(cmdutil::normal_path(directory)).filename();
+  const std::size_t platform = name.find("-linux-");
+  const Result<api::Release> named = api::release_of(name.substr(0, platform));
+  if (platform == std::string::npos || !named) return std::optional<api::Release>();
+  SKIFF_CHECK(annotate(api::parse_release(named->text()), name));
+  return std::optional(*named);
+}
+
+enum class EtcdChoice : std::uint8_t { stand_in, real };
+
+// `version` is "" for the default.
+Result<void> prepare_assets(const fs::path& directory, const std::string& version,
+                            EtcdChoice etcd) {
+  const fs::path self = cmdutil::own_executable();
+  const auto etcd_program = etcd == EtcdChoice::real ? find_real_program("etcd", directory) : self;
+  if (!etcd_program) return bad_request("--real-etcd: failed to find etcd in PATH");
+  std::error_code ec;
+  fs::create_directories(directory, ec);
+  SKIFF_CHECK(cmdutil::replace_with_link(directory / "etcd", *etcd_program));
+  SKIFF_CHECK(cmdutil::replace_with_link(directory / kApiServerProgram, self));
+  // One that was downloaded with the servers has their version.
+  const fs::path kubectl = directory / "kubectl";
+  if (fs::is_symlink(kubectl, ec) || !is_real_program(kubectl)) {
+    SKIFF_CHECK(cmdutil::replace_with_link(kubectl,
+                                           find_real_program("kubectl", directory).value_or(self)));
+  }
+  const auto before = release_of_directory(directory / "etcd");
+  if (before && *before == version) return {};
+  return files::write_public((directory / kReleaseFile).string(), version + "\n");
+}
+
+Result<int> run_suite(const fs::path& assets, std::vector<std::string> command) {
+  const cmdutil::StandIn stand_in{
+      .program = kApiServerProgram,
+      .remedy =
+          "look for DownloadBinaryAssets, USE_EXISTING_CLUSTER or cached results of go test, and "
+          "see docs/guides/ci.md",
+      // The second is for setup-envtest, and the others for Makefiles that set the first.
+      .variables = {{"KUBEBUILDER_ASSETS", assets},
+                    {"ENVTEST_USE_ENV", "true"},
+                    {"TEST_ASSET_KUBE_APISERVER", assets / kApiServerProgram},
+                    {"TEST_ASSET_ETCD", assets / "etcd"}}};
+  return cmdutil::run_with_stand_in(stand_in, std::move(command));
 }
 
 }  // namespace
@@ -45,36 +109,30 @@ Result<std::string> release_of_directory(const fs::path& program) {
 }
 
 Result<int> envtest_main(cmdutil::CommandLine& line) {
-  const auto& release = line.value<std::optional<api::Release>>(
+  auto& release = line.value<std::optional<api::Release>>(
       "emulated-version", {}, "VERSION", emulated_version_help(), api::parse_release);
-  const char* usage =
-      "usage: export KUBEBUILDER_ASSETS=$(skiff envtest [FLAGS]) ENVTEST_USE_ENV=true\n\n"
-      "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
-      "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
-      "~/.cache/skiff/envtest. ENVTEST_USE_ENV makes setup-envtest, which Makefiles call, return\n"
-      "that directory.\n";
-  SKIFF_TRY(const auto rest, line.parse(usage, {0, 1}));
+  const bool& real_etcd =
+      line.value("real-etcd", false, "", "use the etcd in PATH, for tests that connect to etcd");
+  const bool has_command = contains(line.args(), "--");
+  std::vector<std::string> command = line.take_after_dashes();
+  SKIFF_TRY(const auto rest, line.parse(kEnvtestUsage, {0, 1}));
+  if (has_command && command.empty()) return bad_request("expected a command after --");
+  if (!release && !rest.empty()) {
+    SKIFF_TRY(release, release_in_name(rest.front()));
+  }
   const std::string version = release ? release->text() : "";
-  fs::path directory;
-  if (!rest.empty()) {
-    directory = fs::absolute(rest.front());
-  } else {
-    const char* cache = std::getenv("XDG_CACHE_HOME");
-    const char* home = std::getenv("HOME");
-    directory = cache != nullptr && *cache != '\0'
-                    ? fs::path(cache)
-                    : fs::path(home != nullptr ? home : "/tmp") / ".cache";
-    directory /= version.empty() ? "skiff/envtest" : "skiff/envtest-" + version;
+  // A new path in the environment also keeps go test from replaying the results of an earlier run.
+  std::optional<cmdutil::TempDirectory> temporary;
+  if (has_command && rest.empty()) {
+    SKIFF_TRY(auto created, cmdutil::TempDirectory::create("skiff-envtest"));
+    temporary.emplace(std::move(created));
   }
-  std::error_code ec;
-  fs::create_directories(directory, ec);
-  const fs::path self = fs::read_symlink("/proc/self/exe", ec);
-  for (const char* name : {"etcd", "kube-apiserver", "kubectl"}) {
-    SKIFF_CHECK(link_to(self, directory / name));
-  }
-  if (const auto before = release_of_directory(directory / "etcd"); !before || *before != version) {
-    SKIFF_CHECK(files::write_public((directory / kReleaseFile).string(), version + "\n"));
-  }
+  const fs::path directory = temporary      ? fs::path(temporary->path())
+                             : rest.empty() ? default_assets_directory(version)
+                                            : fs::absolute(rest.front());
+  SKIFF_CHECK(
+      prepare_assets(directory, version, real_etcd ? EtcdChoice::real : EtcdChoice::stand_in));
+  if (has_command) return run_suite(directory, std::move(command));
   print_out("{}\n", directory.string());
   return 0;
 }

@@ -11,7 +11,9 @@
 
 namespace skiff::envtest {
 
-// `skiff envtest`: makes the links and prints their directory.
+inline constexpr const char* kApiServerProgram = "kube-apiserver";
+
+// `skiff envtest`: makes the links, and runs a command with them or prints their directory.
 Result<int> envtest_main(cmdutil::CommandLine& line);
 
 // The release that `skiff envtest` has chosen for the directory of `program`, or "".

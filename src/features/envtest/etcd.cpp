@@ -13,15 +13,20 @@ namespace skiff::envtest {
 namespace {
 
 constexpr const char* kDirectoryPath = "/skiff/data-dir";
+constexpr const char* kStoresNothing =
+    "skiff envtest's etcd stores nothing; for a real one, run skiff envtest --real-etcd";
 
 class FakeEtcd final : public http::Handler {
  public:
   explicit FakeEtcd(std::string directory) : directory_(std::move(directory)) {}
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
-    http::Response response =
-        http::Response::text(501, "skiff envtest's etcd only supports skiff's kube-apiserver\n");
-    if (request.path == "/health") {
+    http::Response response = http::Response::text(501, kStoresNothing + std::string("\n"));
+    if (request.path.starts_with("/etcdserverpb.")) {  // a gRPC error: Unimplemented
+      response = http::Response::make(200, "application/grpc", {});
+      response.headers.add("grpc-status", "12");
+      response.headers.add("grpc-message", kStoresNothing);
+    } else if (request.path == "/health") {
       response = http::Response::text(200, R"({"health":"true","reason":""})");
     } else if (request.path == kDirectoryPath) {
       response = http::Response::text(200, directory_);
@@ -40,6 +45,7 @@ Task<Result<void>> serve_etcd(Env env, std::string url, std::string directory) {
   http::ServerOptions options;
   options.address = at.host == "localhost" ? "127.0.0.1" : at.host;
   options.port = at.port;
+  options.h2c = true;
   options.port_flag = "--listen-client-urls";
   http::Server server(env, etcd, std::move(options));
   SKIFF_CO_CHECK(server.listen());
@@ -72,8 +78,10 @@ Result<int> etcd_main(cmdutil::CommandLine& line) {
   const std::string url = listen.substr(0, listen.find(','));
   if (url != listen) warn_of_no_effect("each URL of --listen-client-urls after the first");
   if (!url.starts_with("http://")) {
-    return bad_request(fmt::format(
-        "--listen-client-urls {}: expected http://; for TLS or a socket, use a real etcd", url));
+    return bad_request(
+        fmt::format("--listen-client-urls {}: expected http://; for TLS or a socket, run skiff "
+                    "envtest --real-etcd",
+                    url));
   }
   std::error_code ec;
   std::filesystem::create_directories(data_dir, ec);

@@ -1,5 +1,5 @@
-// A drop-in replacement for the binaries that controller-runtime's envtest starts. `etcd`,
-// `kube-apiserver` and `kubectl` are links to skiff, which dispatches on its name.
+// A drop-in replacement for the binaries that controller-runtime's envtest starts. `etcd` and
+// `kube-apiserver` are links to skiff, which dispatches on its name.
 //
 // Source: controller-runtime, pkg/internal/testing/controlplane.
 #include "skiff/features/envtest/feature.hpp"
@@ -19,7 +19,7 @@ class EnvtestFeature final : public Feature {
     return {{"envtest", envtest_main, Command::Section::development,
              "replace etcd and kube-apiserver in controller-runtime tests"},
             {.name = "etcd", .run = etcd_main, .invocation = Command::Invocation::executable_name},
-            {.name = "kube-apiserver",
+            {.name = kApiServerProgram,
              .run = kube_apiserver_main,
              .invocation = Command::Invocation::executable_name}};
   }

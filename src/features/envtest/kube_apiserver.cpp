@@ -10,8 +10,12 @@
 #include "runtime_config.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/controlplane/registry/admission.hpp"
+#include "skiff/controlplane/registry/quota_status.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
+#include "skiff/lib/base/text.hpp"
+#include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/cmdutil/stand_in.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/server/server.hpp"
 
@@ -32,6 +36,7 @@ struct ApiFlags {
   std::vector<std::string> runtime_config;
   std::vector<std::string> only_plugins;
   bool anonymous = true;
+  bool enforces_quotas = true;
   std::optional<int> max_reads;
   std::optional<int> max_writes;
   std::optional<int> watch_seconds;
@@ -68,16 +73,15 @@ class ApiServerOnly final : public Feature {
 
   void add_admission_plugins(const ServerContext& server, AdmissionPlugins& plugins) override {
     plugins.push_back(std::make_shared<DeletionPause>(*server.env.clock));
+    if (flags_.enforces_quotas)
+      plugins.push_back(registry::make_quota_status_plugin(server.registry));
   }
 
   Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& api) override {
     // With API Priority and Fairness, upstream adds the two limits.
-    if (flags_.max_reads || flags_.max_writes)
-      api.max_in_flight = flags_.max_reads.value_or(400) + flags_.max_writes.value_or(200);
-    if (api.max_in_flight == 0) {
-      return bad_request(
-          "--max-requests-inflight and --max-mutating-requests-inflight must not both be 0");
-    }
+    const int seats = flags_.max_reads.value_or(400) + flags_.max_writes.value_or(200);
+    if (seats == 0) warn_of_no_effect("removing the limit of concurrent requests");
+    if (seats > 0 && (flags_.max_reads || flags_.max_writes)) api.max_in_flight = seats;
     if (flags_.watch_seconds > 0) api.watch_timeout = std::chrono::seconds(*flags_.watch_seconds);
     return {};
   }
@@ -85,6 +89,11 @@ class ApiServerOnly final : public Feature {
  private:
   ApiFlags flags_;
 };
+
+Result<Duration> parse_event_ttl(std::string_view text) {
+  if (text == "0" || text == "0s") return Duration(std::chrono::days(365));
+  return cmdutil::AtLeast<Duration>{1s}(text);
+}
 
 void add_token_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
   f.add("service-account-issuer", &a.issuers, "URL", "issuer (iss claim) of ServiceAccount tokens")
@@ -125,8 +134,8 @@ void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
         kCount);
   f.add("min-request-timeout", &a.watch_seconds, "SECONDS",
         "minimum time after which a watch without a timeout ends (default 1800)", kCount);
-  f.add("event-ttl", &o.api.event_ttl, "DURATION", "how long Events are kept (default 1h)",
-        cmdutil::AtLeast<Duration>{1s});
+  f.add("event-ttl", &o.api.event_ttl, "DURATION",
+        "how long Events are kept; 0: a year (default 1h)", parse_event_ttl);
   f.add("feature-gates", &a.gates, "NAME=BOOL,...",
         "Kubernetes features to enable or disable; a warning names those that cannot be switched",
         api::parse_gate_settings);
@@ -141,11 +150,13 @@ void add_api_flags(cmdutil::Flags& f, ApiFlags& a, server::ServerOptions& o) {
   o.access.add_flags(f);
 }
 
-// Upstream's programs read "_" in a flag's name as "-".
-void normalize_flag_names(std::vector<std::string>& words) {
+// Upstream's programs read "_" in a flag's name as "-", and an empty address as the default.
+void normalize_flags(std::vector<std::string>& words) {
   for (std::string& word : words) {
     if (word.starts_with("--")) std::replace(word.begin(), std::ranges::find(word, '='), '_', '-');
   }
+  for (const char* name : {"advertise-address", "bind-address", "service-cluster-ip-range"})
+    std::erase(words, fmt::format("--{}=", name));
 }
 
 // Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
@@ -189,6 +200,7 @@ void use_upstream_defaults(const cmdutil::Flags& flags, server::AccessOptions& o
   constexpr std::string_view kNodeRestriction = "NodeRestriction";
   if (std::ranges::count(o.enabled_admission, kNodeRestriction) == 0)
     o.disabled_admission.emplace_back(kNodeRestriction);
+  std::erase(o.disabled_admission, "ImagePolicyWebhook");  // skiff lacks it
   if (!flags.given("authorization-mode")) o.settings.authorization.modes = {"AlwaysAllow"};
   if (o.settings.audit.log_path.empty()) o.settings.audit.log_path = "none";
 }
@@ -203,6 +215,36 @@ Result<void> enable_only(const std::vector<std::string>& plugins, server::Access
   o.disabled_admission = registry::admission_plugin_names();
   std::erase_if(o.disabled_admission,
                 [&](const std::string& name) { return std::ranges::count(plugins, name) > 0; });
+  return {};
+}
+
+// No controller writes a quota's status, so tests do. That status decides, as upstream, in place of
+// the spec and the objects.
+void enforce_quotas_by_status(ApiFlags& a, server::AccessOptions& o) {
+  constexpr const char* kPlugin = "ResourceQuota";
+  a.enforces_quotas = !contains(o.disabled_admission, kPlugin);
+  if (!a.enforces_quotas) return;
+  std::erase(o.enabled_admission, kPlugin);
+  o.disabled_admission.emplace_back(kPlugin);
+}
+
+// As upstream, the endpoint of the Service kubernetes is by default the host's address, even if the
+// server listens only on loopback. With a loopback address as endpoint, the Service has none.
+Result<void> choose_endpoint(const ApiFlags& a, daemon::NodeOptions& node) {
+  const bool v6 = node.cluster.service_cidr.list.front().address.v6;
+  std::optional<netlink::IpAddress> address = a.advertise_address;
+  if (!address || address->unspecified()) {
+    if (node.binds_one_address() && !node.bind_address.loopback()) return {};
+    const auto of_host = netlink::IpAddress::parse(agent::host_address("skiff0", v6));
+    if (!of_host) return {};
+    address = *of_host;
+  }
+  if (address->v6 != v6) {
+    return bad_request(fmt::format(
+        "--advertise-address {}: expected the IP family of --service-cluster-ip-range {}",
+        address->to_string(), node.cluster.service_cidr.to_string()));
+  }
+  if (!address->loopback()) node.advertise_address = address;
   return {};
 }
 
@@ -235,9 +277,10 @@ Result<void> choose_store(const ApiFlags& a, server::ServerOptions& o) {
 Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   ApiFlags a;
   server::ServerOptions o;
+  o.node.cluster.service_cidr = *netlink::Ranges::parse("10.0.0.0/24");
   add_api_flags(line, a, o);
   const IneffectiveFlags ineffective(line, ineffective_apiserver_flags());
-  normalize_flag_names(line.args());
+  normalize_flags(line.args());
   line.allow_empty_values();
   SKIFF_CHECK(line.parse("skiff envtest's kube-apiserver\n"));
   SKIFF_CHECK(choose_release(a, o.release));
@@ -249,16 +292,18 @@ Result<int> kube_apiserver_main(cmdutil::CommandLine& line) {
   ineffective.warn();
   SKIFF_CHECK(enable_only(a.only_plugins, o.access));
   use_upstream_defaults(line, o.access);
+  enforce_quotas_by_status(a, o.access);
   o.access.settings.authentication.anonymous = a.anonymous;
   SKIFF_TRY(o.api.is_disabled, disabled_by_runtime_config(a.runtime_config));
   SKIFF_CHECK(choose_credentials(a, o));
   SKIFF_CHECK(choose_store(a, o));
-  if (a.advertise_address && !a.advertise_address->unspecified())
-    o.node.advertise_address = a.advertise_address;
+  SKIFF_CHECK(choose_endpoint(a, o.node));
   o.node.features.push_back(std::make_shared<ApiServerOnly>(a));
   o.node.disable = {"scheduler", "kubelet", "network",        "proxy",
                     "dns",       "helm",    "metrics-server", "local-storage"};
   o.node.ips = {*netlink::IpAddress::parse(o.node.local_address())};
+  cmdutil::record_service(kApiServerProgram,
+                          fmt::format("Kubernetes {}", daemon::kubernetes_version()));
   return server::run_server(std::move(o));
 }
 

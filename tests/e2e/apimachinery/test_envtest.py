@@ -1,5 +1,6 @@
 """skiff in place of etcd and kube-apiserver, started as controller-runtime's envtest starts them:
 with envtest's own serving and user certificates."""
+import concurrent.futures
 import contextlib
 import pathlib
 import re
@@ -11,7 +12,7 @@ import pytest
 import debian  # noqa: F401  (puts the real etcd in PATH)
 import sandbox
 from api import ALL, Api, tls_context
-from common import SKIFF, TIMEOUT, http_get, metric_value, run, wait_for
+from common import SKIFF, TIMEOUT, http_get, metric_value, run, sh, wait_for
 from extensions import crd, establish
 from manifests import binding, busybox_pod, deployment, manifest
 from x509 import issue, key_pair, new_certificate, signing_request
@@ -219,3 +220,91 @@ def test_the_directory_selects_the_version(home, etcd):
         assert api.expect(200, "GET", "/version")["minor"] == "35"
         assert "warning: feature gate CBORServingAndStorage cannot be switched" in (home / "log").read_text()
         assert "hostnameOverride" not in api.create(busybox_pod("q", hostnameOverride="h"))["spec"]
+
+
+@pytest.mark.isolated
+def test_the_service_kubernetes_has_the_endpoint_of_upstream(home, etcd):
+    sh("ip link add eth0 up type veth peer name peer; ip link set peer up; ip address add 192.0.2.1/24 dev eth0")
+    unusual = "--event-ttl=0", "--max-requests-inflight=0", "--max-mutating-requests-inflight=0"
+    with kube_apiserver(home, "--advertise-address=127.0.0.1", *unusual) as api:
+        assert api.get("service", "kubernetes")["spec"]["clusterIP"] == "10.0.0.1"
+        assert not api.list("endpointslices")
+    with kube_apiserver(home, "--advertise-address=", "--disable-admission-plugins=ImagePolicyWebhook") as api:
+        assert api.get("endpointslice", "kubernetes")["endpoints"][0]["addresses"] == ["192.0.2.1"]
+        assert api.get("endpoints", "kubernetes")["subsets"][0]["ports"][0]["port"] == 6443
+    refused = run(home / "kube-apiserver", f"--etcd-servers={ETCD}", "--advertise-address=::1", ok=False)
+    assert "expected the IP family of --service-cluster-ip-range 10.0.0.0/24" in refused.stderr
+
+
+def test_the_status_of_a_quota_decides(home, etcd):
+    with kube_apiserver(home) as api:
+
+        def write_status(**status):
+            api.patch("resourcequota", "q", {"status": status}, subresource="status")
+
+        def create(name, query=""):
+            with contextlib.closing(api.in_namespace("default")) as client:
+                return client.request("POST", "/api/v1/namespaces/default/pods" + query, busybox_pod(name))
+
+        api.create(manifest("ResourceQuota", "q", spec={"hard": {"pods": "0"}}))
+        assert create("without-status").status == 201
+        write_status(hard={"pods": "9"})
+        assert "status unknown for quota: q, resources: pods" in create("unknown").text
+        write_status(used={"pods": "4"})
+        assert create("dry", "?dryRun=All").status == 201
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            answers = list(pool.map(create, "abcdefgh"))
+        assert sorted(answer.status for answer in answers) == [201] * 5 + [403] * 3
+        assert api.get("resourcequota", "q")["status"]["used"] == {"pods": "9"}
+        api.delete("pod", "without-status")
+        assert "exceeded quota: q, requested: pods=1, used: pods=9, limited: pods=9" in create("more").text
+    with kube_apiserver(home, "--disable-admission-plugins=ResourceQuota") as api:
+        api.create(busybox_pod("unlimited"))
+
+
+def test_a_refused_role_names_the_missing_permissions(home, etcd):
+    group = "rbac.authorization.k8s.io"
+    held = [
+        {"apiGroups": [group], "resources": ["clusterroles", "clusterrolebindings"], "verbs": ["create"]},
+        {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]},
+    ]
+    wanted = [
+        {"apiGroups": [""], "resources": ["secrets", "pods"], "verbs": ["get", "list"]},
+        {"apiGroups": ["apps"], "resources": ["deployments"], "resourceNames": ["a"], "verbs": ["get"]},
+        {"nonResourceURLs": ["/x"], "verbs": ["get"]},
+    ]
+    huge = [{key: [f"{key}{i}".lower() for i in range(300)] for key in ("apiGroups", "resources", "verbs")}]
+    with kube_apiserver(home) as api:
+        for name, rules in ("held", held), ("wanted", wanted), ("huge", huge):
+            api.create(manifest("ClusterRole", name, f"{group}/v1", rules=rules))
+        api.create(binding("held", "held", "guest"))
+        guest = api.as_user(**key_pair(home / "guest"))
+
+        def refusal(document):
+            return guest.expect(403, "POST", api.path(document["kind"]), document)["message"]
+
+        for document in manifest("ClusterRole", "b", f"{group}/v1", rules=wanted), binding("b", "wanted", "guest"):
+            assert refusal(document).partition("is forbidden: ")[2].splitlines() == [
+                'user "guest" (groups=["system:authenticated"]) is attempting to grant RBAC permissions not currently held:',
+                '{APIGroups:[""], Resources:["pods"], Verbs:["list"]}',
+                '{APIGroups:[""], Resources:["secrets"], Verbs:["get" "list"]}',
+                '{APIGroups:["apps"], Resources:["deployments"], ResourceNames:["a"], Verbs:["get"]}',
+                '{NonResourceURLs:["/x"], Verbs:["get"]}',
+            ]
+        message = refusal(binding("b", "huge", "guest"))
+        assert len(message) < 50_000 and message.endswith("too large to list them all)")
+
+
+def test_the_built_in_kubectl_takes_global_flags(home, etcd):
+    def kubectl(*args, **options):
+        flags = "--cache-dir", home / "cache", "-s", "https://127.0.0.1:6443", "--request-timeout=60"
+        flags += f"--certificate-authority={home}/apiserver.crt", f"--client-certificate={home}/admin.crt"
+        return run(SKIFF, "kubectl", *flags, f"--client-key={home}/admin.key", *args, env={"HOME": home}, **options)
+
+    assert kubectl("get", "pods", ok=False).returncode == 1
+    with kube_apiserver(home):
+        assert "namespace/default" in kubectl("get", "ns", "-o", "name").stdout
+        invalid = "{apiVersion: v1, kind: ConfigMap, metadata: {name: A}}"
+        assert kubectl("apply", "-f", "-", input=invalid, ok=False).stderr.startswith("Error from server (Invalid): ")
+        assert "default" in kubectl("get", "ns", "--watch", "--request-timeout=2s").stdout
+        assert "use the real kubectl" in kubectl("get", "pods", "--as=guest", ok=False).stderr

@@ -2,6 +2,7 @@
 an operator tests its CRD, reconciler and admission webhooks (clients/go/operator)."""
 import json
 import os
+import platform
 
 import pytest
 
@@ -15,8 +16,7 @@ pytestmark = [pytest.mark.full, pytest.mark.time_limit(1500)]
 
 @pytest.fixture
 def env(tmp_path):
-    run(SKIFF, "envtest", tmp_path)
-    return dict(os.environ, KUBEBUILDER_ASSETS=str(tmp_path), HOME=str(tmp_path))
+    return dict(os.environ, HOME=str(tmp_path))
 
 
 def webhook(kind, verb, *operations):
@@ -27,14 +27,24 @@ def webhook(kind, verb, *operations):
 
 def test_every_kind_of_webhook_is_called(env):
     """As under a Makefile that sets KUBEBUILDER_ASSETS itself."""
-    env["TEST_ASSET_KUBE_APISERVER"] = env["KUBEBUILDER_ASSETS"] + "/kube-apiserver"
-    env["TEST_ASSET_ETCD"] = env["KUBEBUILDER_ASSETS"] + "/etcd"
-    run(*languages.go("envtest"), env=dict(env, KUBEBUILDER_ASSETS="/nonexistent"))
+    run(SKIFF, "envtest", "--", "env", "KUBEBUILDER_ASSETS=/nonexistent", *languages.go("envtest"), env=env)
 
 
-def test_an_operator_passes_its_own_tests(env, tmp_path):
+@pytest.fixture
+def operator(tmp_path):
     manifests = tmp_path / "manifests"
     manifests.mkdir()
     for document in DEFINITION, webhook("Mutating", "mutate"), webhook("Validating", "validate", "DELETE"):
         (manifests / f"{document['kind']}.json").write_text(json.dumps(document))
-    run(*languages.go("operator"), manifests, env=env)
+    return *languages.go("operator"), manifests
+
+
+def test_an_operator_passes_its_own_tests(env, operator):
+    run(*operator, env=dict(env, KUBEBUILDER_ASSETS=run(SKIFF, "envtest", env=env).stdout.strip()))
+
+
+def test_a_suite_that_downloads_its_servers_finds_skiff_in_their_folder(env, operator, tmp_path):
+    architecture = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
+    folder = tmp_path / f"downloads/1.35.0-linux-{architecture}"
+    done = run(SKIFF, "envtest", folder, "--", *operator, env=dict(env, DOWNLOAD_DIRECTORY=str(folder.parent)))
+    assert "skiff served as kube-apiserver: Kubernetes v1.35." in done.stderr

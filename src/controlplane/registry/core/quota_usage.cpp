@@ -63,15 +63,41 @@ bool enters_quotas(const QuotaRequest& request) {
              corev1::Pod(*request.old).spec().has_active_deadline_seconds();
 }
 
-Result<void> check_specified(const QuotaRequest& request, const std::string& quota,
-                             const api::QuotaTally& tally) {
+}  // namespace
+
+bool is_subject_to_quotas(const AdmissionRequest& request) {
+  const api::Resource& resource = *request.resource;
+  const std::string& subresource = request.target->subresource;
+  const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
+  return request.object != nullptr && resource.namespaced && !event &&
+         (subresource.empty() || subresource == "resize");
+}
+
+Result<void> check_specified(const QuotaRequest& request, std::string_view subresource,
+                             const std::string& quota, const api::QuotaTally& tally) {
+  if (!request.resource.is("", "pods") || !(enters_quotas(request) || subresource == "resize"))
+    return {};
   const std::string missing_constraints = tally.missing_constraints(request.doc);
   if (missing_constraints.empty()) return {};
   return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
                            "failed quota: " + quota + ": must specify " + missing_constraints);
 }
 
-}  // namespace
+Result<void> check_quota_limits(const QuotaRequest& request, const std::string& quota,
+                                const ResourceList& requested, const ResourceList& used,
+                                const ResourceList& hard) {
+  ResourceList exceeded;
+  for (const auto& [resource, quantity] : requested) {
+    if (amount_of(used, resource) + quantity > amount_of(hard, resource))
+      exceeded.emplace(resource, quantity);
+  }
+  if (exceeded.empty()) return {};
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
+                           "exceeded quota: " + quota +
+                               ", requested: " + format_amounts(requested, exceeded) +
+                               ", used: " + format_amounts(used, exceeded) +
+                               ", limited: " + format_amounts(hard, exceeded));
+}
 
 QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::string& ns,
                                                 const api::Resource& resource,
@@ -160,20 +186,13 @@ Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& q
   const ResourceList hard =
       api::amounts_of(corev1::ResourceQuotaSpec(account.spec()).hard().json());
   api::add(used, account.used());
-  ResourceList exceeded;
   for (const auto& [resource, quantity] : requested) {
     const Quantity limit = amount_of(hard, resource), total = amount_of(used, resource) + quantity;
-    if (total > limit) exceeded.emplace(resource, quantity);
     constexpr std::uint64_t kRoundingMargin = 2;
     charge.amount = std::max(charge.amount, fraction_of(quantity, limit) + kRoundingMargin);
     charge.tolerance = std::min(charge.tolerance, fraction_of(limit - total, limit));
   }
-  if (exceeded.empty()) return {};
-  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
-                           "exceeded quota: " + quota +
-                               ", requested: " + format_amounts(requested, exceeded) +
-                               ", used: " + format_amounts(used, exceeded) +
-                               ", limited: " + format_amounts(hard, exceeded));
+  return check_quota_limits(request, quota, requested, used, hard);
 }
 
 QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const QuotaRequest& request,
@@ -243,10 +262,7 @@ Result<void> QuotaUsage::charge(Call& call, const QuotaRequest& request,
   increment.tolerance = kWholeLimit;
   for (auto& [name, account] : usage.accounts) {
     account.release_stuck_pods(core.env.clock->wall());
-    if (request.resource.is("", "pods") &&
-        (enters_quotas(request) || call.target.subresource == "resize")) {
-      SKIFF_CHECK(check_specified(request, name, account));
-    }
+    SKIFF_CHECK(check_specified(request, call.target.subresource, name, account));
     ResourceList requested = account.increase(usage.group_resource, request.old, &request.doc);
     ResourceList used = extended.apply(name, requested);
     if (requested.empty()) continue;
@@ -258,7 +274,6 @@ Result<void> QuotaUsage::charge(Call& call, const QuotaRequest& request,
 
 Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const api::Resource& resource = call.resource;
-  const std::string& subresource = call.target.subresource;
   const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
   if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
     // Nothing would read these entries again, and their watches would keep old objects in memory.
@@ -266,9 +281,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
       return keys::namespace_of(entry.first) == call.target.ns;
     });
   }
-  const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
-  if (request.object == nullptr || !resource.namespaced || event) return {};
-  if (!subresource.empty() && subresource != "resize") return {};
+  if (!is_subject_to_quotas(request)) return {};
   const std::string& ns = call.target.ns;
   if (resource.is("", "resourcequotas")) {
     call.dependencies.increments.push_back(kQuotaChanges.read(store_, store::checksum(ns)));

@@ -28,6 +28,15 @@ struct QuotaRequest {
   const api::Value* old;  // null on create
 };
 
+bool is_subject_to_quotas(const AdmissionRequest& request);
+// Fails if a pod's containers do not specify the resources that the quota limits.
+Result<void> check_specified(const QuotaRequest& request, std::string_view subresource,
+                             const std::string& quota, const api::QuotaTally& tally);
+// Fails if `requested` and `used` together exceed `hard`.
+Result<void> check_quota_limits(const QuotaRequest& request, const std::string& quota,
+                                const api::ResourceList& requested, const api::ResourceList& used,
+                                const api::ResourceList& hard);
+
 class QuotaUsage {
  public:
   explicit QuotaUsage(store::Store& store) : store_(store) {}

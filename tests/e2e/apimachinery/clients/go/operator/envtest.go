@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -22,6 +23,9 @@ func (w *warningLog) HandleWarningHeader(_ int, _, text string) { w.text += text
 // runInEnvtest tests the operator as a Kubebuilder project does. manifests has the CRD and the webhook configurations.
 func runInEnvtest(manifests string) error {
 	env := &envtest.Environment{CRDDirectoryPaths: []string{manifests}, ErrorIfCRDPathMissing: true}
+	if directory := os.Getenv("DOWNLOAD_DIRECTORY"); directory != "" {
+		env.DownloadBinaryAssets, env.DownloadBinaryAssetsVersion, env.BinaryAssetsDirectory = true, "1.35.0", directory
+	}
 	hooks := &env.WebhookInstallOptions
 	hooks.Paths = []string{manifests}
 	config, err := env.Start()
