@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "logs.hpp"
+#include "node_images.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
 #include "skiff/lib/base/architecture.hpp"
@@ -16,6 +17,8 @@
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/stand_in.hpp"
+#include "skiff/program/cmdutil/temp_directory.hpp"
 #include "skiff/program/commands/cluster_images.hpp"
 #include "translate.hpp"
 
@@ -110,11 +113,17 @@ Result<Words> node_names(const std::string& name) {
   return out;
 }
 
+// A script may use a cluster that it has not created.
+void record_cluster(const std::string& name) {
+  cmdutil::record_service(kKindProgram, "cluster " + name);
+}
+
 Result<void> set_context(const std::string& name, const std::string& kubeconfig) {
   SKIFF_TRY(const LocalCluster cluster, find_cluster(name));
   SKIFF_CHECK(cluster.become_owner());
   SKIFF_TRY(localcluster::LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(localcluster::merge_kubeconfig(cluster, settings, kubeconfig));
+  record_cluster(name);
   print_err("Set kubectl context to \"{}\"\n", context_of(name));
   return {};
 }
@@ -162,7 +171,8 @@ Result<int> create_cluster_main(Invocation& call) {
   if (contains(cluster_names(), name))
     return bad_request(
         fmt::format("node(s) already exist for a cluster with the name \"{}\"", name));
-  SKIFF_TRY(localcluster::ClusterDescription description, translate(std::move(config)));
+  SKIFF_TRY(localcluster::ClusterDescription description,
+            translate(std::move(config), {}, ports_of_engine()));
   print_err("Creating cluster \"{}\" ...\n", name);
   SKIFF_CHECK(localcluster::create_cluster(std::move(description), kubeconfig, wait, stderr));
   SKIFF_CHECK(set_context(name, kubeconfig));  // skiff up only warns if it cannot
@@ -252,6 +262,7 @@ Result<int> get_kubeconfig_main(Invocation& call) {
   const std::string context = cmdutil::add_context(config, own, context_of(cluster.name()));
   api::edit<api::clientcmdv1::Config>(config).set_current_context(context);
   write_data(api::to_yaml(config));
+  record_cluster(cluster.name());
   return 0;
 }
 
@@ -305,6 +316,18 @@ Result<int> load_images(Invocation& call, commands::ImageSource kind) {
     SKIFF_TRY(const Words images, commands::add_images({.cluster = name}, kind, source));
     for (const std::string& image : images) print_err("{}\n", image);
   }
+  record_cluster(name);
+  return 0;
+}
+
+Result<int> build_node_image_main(Invocation& call) {
+  const auto& image = call.line.value<std::string>("image", "kindest/node:latest", "IMAGE",
+                                                   "name for create cluster (default {})");
+  call.line.value<std::string>("type", "release", "TYPE", "only release",
+                               cmdutil::OneOf({"release"}));
+  SKIFF_TRY(const Words words, call.parse({0, 1}));
+  SKIFF_TRY(const api::Release release, record_node_image(image, words.empty() ? "" : words[0]));
+  print_err("Nothing is built: for skiff, {} now means Kubernetes {}\n", image, release.text());
   return 0;
 }
 
@@ -334,6 +357,8 @@ constexpr Verb kVerbs[] = {
      [](Invocation& call) { return load_images(call, commands::ImageSource::engine); }},
     {"load image-archive", " FILE...", "import image archives",
      [](Invocation& call) { return load_images(call, commands::ImageSource::archive); }},
+    {"build node-image", " VERSION", "let an image's name stand for a version",
+     build_node_image_main},
     {"version", "", "print the version of kind that skiff follows", version_main}};
 
 std::string usage_line(const Verb& verb) {
@@ -360,7 +385,30 @@ std::string take_verb(Words& args) {
   return join(words, " ");
 }
 
+// The link is temporary, so a script that deletes or replaces it does no lasting harm.
+Result<int> run_script(Words command) {
+  if (command.empty()) return bad_request("expected a command after --");
+  SKIFF_TRY(const auto directory, cmdutil::TempDirectory::create("skiff-kind"));
+  for (const char* name : {kKindProgram, "skiff"})
+    SKIFF_CHECK(
+        cmdutil::replace_with_link(directory.path() + "/" + name, cmdutil::own_executable()));
+  const std::string path = cmdutil::getenv_or_empty("PATH");
+  const std::string extended = directory.path() + ":" + (path.empty() ? "/usr/bin:/bin" : path);
+  ::setenv("PATH", extended.c_str(), 1);  // the command itself may be kind
+  return cmdutil::run_with_stand_in(
+      {.program = kKindProgram,
+       .arguments = {"create", "cluster"},
+       .remedy = "if a Makefile installs its own kind, add KIND=kind -o kind to make, and see "
+                 "docs/migrating-from-kind.md"},
+      std::move(command));
+}
+
 }  // namespace
+
+Result<int> skiff_kind_main(CommandLine& line) {
+  if (line.args().empty() || line.args().front() != "--") return kind_main(line);
+  return run_script(line.take_after_dashes());
+}
 
 Result<int> kind_main(CommandLine& line) {
   const std::string words = take_verb(line.args());
@@ -371,6 +419,9 @@ Result<int> kind_main(CommandLine& line) {
   }
   std::string usage = "This is skiff, with these commands of kind:\n\n";
   for (const Verb& verb : kVerbs) usage += "  " + usage_line(verb);
+  usage +=
+      "\nskiff kind -- COMMAND runs a script with this program as kind, and fails if the script\n"
+      "did not use it.\n";
   if (!words.empty() && !contains(line.args(), "--help") && !contains(line.args(), "-h"))
     return bad_request(fmt::format("unknown command \"{}\"\n{}", words, trim(usage)));
   const bool& version = line.value("version", false, "", "print the version");

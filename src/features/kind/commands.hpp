@@ -6,6 +6,10 @@
 
 namespace skiff::kind {
 
+inline constexpr const char* kKindProgram = "kind";
+
 Result<int> kind_main(cmdutil::CommandLine& line);
+// `skiff kind`: the same commands, or with "-- COMMAND" a script that calls them.
+Result<int> skiff_kind_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::kind

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "skiff/api/patch.hpp"
+#include "skiff/features/localcluster/kind_registry.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/images.hpp"
@@ -61,28 +62,77 @@ std::string_view authority_of(std::string_view url) {
   return next_token(url, '/');
 }
 
+bool is_container_url(std::string_view url) {
+  const std::string_view host = split(authority_of(url), ':').front();
+  return !host.empty() && host != "localhost" && host.find_first_of(".[") == host.npos;
+}
+
+using HostPorts = std::map<std::string, std::uint16_t, std::less<>>;  // by "CONTAINER:PORT"
+
 // kind's nodes reach the host's registry localhost:PORT by the name of its container, in Docker's
-// network. skiff's nodes reach localhost:PORT itself.
-void drop_container_endpoints(Value& registries, Findings& findings) {
-  Value* mirrors = registries.find("mirrors");
-  if (mirrors == nullptr || !mirrors->is_object()) return;
-  for (api::Member& mirror : mirrors->mutable_members()) {
-    const bool is_on_host =
-        mirror.name.starts_with("localhost:") || mirror.name.starts_with("127.0.0.1:");
+// network. skiff's nodes reach localhost:PORT itself. Returns the containers that are dropped.
+HostPorts drop_container_endpoints(Value& mirrors) {
+  HostPorts out;
+  for (api::Member& mirror : mirrors.mutable_members()) {
+    std::string_view port_text = mirror.name;
+    const std::string_view host = next_token(port_text, ':');
+    const auto port = parse_integer<std::uint16_t>(port_text);
     Value* endpoints = mirror.value.find("endpoint");
+    if ((host != "localhost" && host != "127.0.0.1") || !port) continue;
     if (endpoints == nullptr || !endpoints->is_array()) continue;
     std::erase_if(endpoints->mutable_items(), [&](const Value& url) {
-      const std::string_view host = split(authority_of(url.as_string()), ':').front();
-      if (host.empty() || host == "localhost" || host.find_first_of(".[") != host.npos)
-        return false;
-      if (!is_on_host) {
-        findings.warn(
-            fmt::format("the mirror {} of {}", url.as_string(), std::string_view(mirror.name)),
-            "nodes are not in Docker's network, unless the host resolves that name");
-      }
-      return is_on_host;
+      if (!is_container_url(url.as_string())) return false;
+      out.emplace(authority_of(url.as_string()), *port);
+      return true;
     });
   }
+  return out;
+}
+
+// The URL at which the host reaches the http:// URL of a container; "" if none is known.
+std::string published_url(std::string_view url, const HostPorts& known,
+                          const PublishedPorts& published) {
+  if (!url.starts_with("http://")) return "";
+  const std::string_view authority = authority_of(url);
+  std::string_view port_text = authority;
+  const std::string container(next_token(port_text, ':'));
+  std::optional<std::uint16_t> port;
+  if (const auto found = known.find(authority); found != known.end()) {
+    port = found->second;
+  } else if (published) {
+    port = published(container, parse_integer<std::uint16_t>(port_text).value_or(80));
+  }
+  if (!port) return "";
+  return fmt::format("{}{}{}", localcluster::kPublishedEndpointPrefix, *port,
+                     url.substr(url.find(authority, url.find('/')) + authority.size()));
+}
+
+// Replaces the names of containers by the host's ports that lead to them.
+void locate_containers(Value& registries, const PublishedPorts& published, Findings& findings) {
+  Value mirrors = take(registries, {"mirrors"}, Value::Type::object);
+  if (mirrors.is_null()) mirrors = Value::object();
+  const HostPorts known = drop_container_endpoints(mirrors);
+  for (api::Member& mirror : mirrors.mutable_members()) {
+    Value* endpoints = mirror.value.find("endpoint");
+    if (endpoints == nullptr || !endpoints->is_array()) continue;
+    for (Value& url : endpoints->mutable_items()) {
+      if (!is_container_url(url.as_string())) continue;
+      if (const std::string own = published_url(url.as_string(), known, published); !own.empty()) {
+        url = own;
+        continue;
+      }
+      findings.warn(
+          fmt::format("the mirror {} of {}", url.as_string(), std::string_view(mirror.name)),
+          "nodes are not in Docker's network; publish the container's port before this command, "
+          "unless the host resolves that name");
+    }
+  }
+  using localcluster::kKindRegistry;
+  const std::string usual =
+      published_url(fmt::format("http://{}", kKindRegistry), known, published);
+  if (!usual.empty() && !mirrors.has(kKindRegistry))
+    mirrors.member(kKindRegistry).set("endpoint", Value::array({usual}));
+  if (!mirrors.empty()) registries.set("mirrors", std::move(mirrors));
 }
 
 // Moves the TLS settings of one host of a hosts.toml to the configs of `registries`.
@@ -152,7 +202,7 @@ std::set<std::string> hosts_directories(const localcluster::NodeSettings& node,
 
 }  // namespace
 
-void translate_containerd(const Config& config, Translation& out) {
+void translate_containerd(const Config& config, const PublishedPorts& published, Translation& out) {
   Value document = patched_containerd(config, out.findings);
   Value of_all_nodes = Value::object();
   for (const char* plugin : {kCriPlugin, kImagesPlugin}) {
@@ -171,7 +221,7 @@ void translate_containerd(const Config& config, Translation& out) {
       for (const std::string& directory : hosts_directories(node, cmdutil::normal_path(path)))
         add_hosts_directory(node, directory, registries, out.findings);
     }
-    drop_container_endpoints(registries, out.findings);
+    locate_containers(registries, published, out.findings);
     out.findings.check("hosts.toml", runtime::read_registries(api::to_json(registries), options));
     if (!registries.empty()) node.registries = std::move(registries);
   }

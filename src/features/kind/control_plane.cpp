@@ -18,7 +18,45 @@ constexpr const char* kNoEtcd = "skiff does not run etcd";
 constexpr const char* kNoKubeadm = "skiff does not run kubeadm or its images";
 constexpr const char* kOwnProxy = "skiff implements Services with nftables";
 
+constexpr const char* kOwnStore = "skiff's store has no such cache or limit";
+constexpr const char* kOwnPace = "skiff's controllers choose their own periods and workers";
+constexpr const char* kOwnLimits = "skiff's API server has its own limits and timeouts";
+constexpr const char* kOwnTls = "skiff accepts TLS 1.2 and 1.3, with its own list of ciphers";
+
 constexpr KnownSetting kKnownOfCluster[] = {
+    {"*.apiServer.extraArgs.enable-bootstrap-token-auth", "true", nullptr},
+    {"*.apiServer.extraArgs.enable-priority-and-fairness", "true", nullptr},
+    {"*.apiServer.extraArgs.service-account-lookup", "true", nullptr},
+    {"*.apiServer.extraArgs.service-account-max-token-expiration", "*",
+     "tokens are valid for as long as was requested"},
+    {"*.apiServer.extraArgs.kubelet-preferred-address-types", "*",
+     "skiff reaches its nodes without their names"},
+    {"*.apiServer.extraArgs.max-*requests-inflight", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.*request-timeout", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.http2-max-streams-per-connection", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.goaway-chance", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.shutdown-*", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.delete-collection-workers", "*", kOwnLimits},
+    {"*.apiServer.extraArgs.*watch-cache*", "*", kOwnStore},
+    {"*.apiServer.extraArgs.etcd-*-interval", "*", kNoEtcd},
+    {"*.apiServer.extraArgs.etcd-*-timeout", "*", kNoEtcd},
+    {"*.apiServer.extraArgs.audit-log-mode", "*", kOwnLog},
+    {"*.apiServer.extraArgs.audit-log-format", "json", nullptr},
+    {"*.apiServer.extraArgs.audit-*-batch-*", "*", kOwnLog},
+    {"*.controllerManager.extraArgs.concurrent-*", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.*-sync-period", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.min-resync-period", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.node-monitor-period", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.use-service-account-credentials", "true", nullptr},
+    {"*.controllerManager.extraArgs.allocate-node-cidrs", "true", nullptr},
+    {"*.extraArgs.authorization-always-allow-paths", "*", kOneProcess},
+    {"*.extraArgs.*profiling", "false", nullptr},
+    {"*.extraArgs.*profiling", "true", "skiff is not written in Go"},
+    {"*.extraArgs.tls-cipher-suites", "*", kOwnTls},
+    {"*.extraArgs.tls-min-version", "VersionTLS12", nullptr},
+    {"*.extraArgs.log-*", "*", kOwnLog},
+    {"*.clusterName", "*", kNoKubeadm},
+    {"*.*ertificateValidityPeriod", "*", "skiff renews its certificates itself"},
     {"*.apiServer.extraArgs.allow-privileged", "true", nullptr},
     {"*.apiServer.extraArgs.enable-aggregator-routing", "true", nullptr},
     {"*.apiServer.timeoutForControlPlane", "*", kNoKubeadm},
@@ -26,6 +64,7 @@ constexpr KnownSetting kKnownOfCluster[] = {
     {"*.extraArgs.vmodule", "*", kOwnLog},
     {"*.extraArgs.logging-format", "*", kOwnLog},
     {"*.extraArgs.bind-address", "0.0.0.0", kOneProcess},
+    {"*.extraArgs.bind-address", "::", kOneProcess},
     {"*.extraArgs.kube-api-qps", "*", kNoRateLimit},
     {"*.extraArgs.kube-api-burst", "*", kNoRateLimit},
     {"*.extraArgs.leader-elect*", "*", kNoLeases},
@@ -34,13 +73,19 @@ constexpr KnownSetting kKnownOfCluster[] = {
     {"*.imageRepository", "*", kNoKubeadm},
     {"*.imageTag", "*", kNoKubeadm}};
 
-constexpr KnownSetting kKnownOfProxy[] = {{"*.mode", "iptables", nullptr},
-                                          {"*.mode", "nftables", nullptr},
-                                          {"*.mode", "ipvs", kOwnProxy},
-                                          {"*.ipvs.strictARP", "*", kOwnProxy},
-                                          {"*.iptables.*yncPeriod", "*", kOwnProxy},
-                                          {"*.conntrack.maxPerCore", "0", nullptr},
-                                          {"*.metricsBindAddress", "*", kOneProcess}};
+constexpr KnownSetting kKnownOfProxy[] = {
+    {"*.mode", "iptables", nullptr},
+    {"*.mode", "nftables", nullptr},
+    {"*.mode", "ipvs", kOwnProxy},
+    {"*.ipvs.*", "*", kOwnProxy},
+    {"*.nftables.*yncPeriod", "*", kOwnProxy},
+    {"*.clientConnection.*", "*", kNoRateLimit},
+    {"*.logging.*", "*", kOwnLog},
+    {"*.healthzBindAddress", "0.0.0.0:10256", nullptr},
+    {"*.iptables.*yncPeriod", "*", kOwnProxy},
+    {"*.conntrack.maxPerCore", "0", nullptr},
+    {"*.conntrack.*", "*", "nodes share the host's connection tracking limits"},
+    {"*.metricsBindAddress", "*", kOneProcess}};
 
 // kube-apiserver, kube-controller-manager or kube-scheduler.
 struct Component {

@@ -13,8 +13,10 @@ class KindFeature final : public Feature, public localcluster::ClusterFileFormat
   Maturity maturity() const override { return Maturity::stable; }
 
   std::vector<Command> commands() const override {
-    return {
-        {"kind", kind_main, Command::Section::hidden, "", Command::Invocation::executable_name}};
+    return {{kKindProgram, skiff_kind_main, Command::Section::development,
+             "run kind's commands, or a script that calls kind"},
+            {kKindProgram, kind_main, Command::Section::hidden, "",
+             Command::Invocation::executable_name}};
   }
 
   bool recognizes(const api::Value& document) const override {
@@ -31,7 +33,7 @@ class KindFeature final : public Feature, public localcluster::ClusterFileFormat
                                                     const Overrides& overrides) const override {
     SKIFF_TRY(Config config, parse_config(text));
     config.name = overrides.name.value_or(config.name);
-    return translate(config, overrides.release);
+    return translate(config, overrides.release, ports_of_engine());
   }
 };
 

@@ -20,11 +20,40 @@ constexpr const char* kOwnRuntime = "skiff manages cgroups and images itself";
 constexpr const char* kSignedByCa =
     "the cluster's CA signs the kubelet's certificate without a request to approve";
 constexpr const char* kNoClientLimit = "skiff's kubelet does not limit its requests";
+constexpr const char* kOwnPeriods =
+    "skiff's kubelet acts on changes at once, and has its own periods";
 
 constexpr KnownSetting kKnownOfNode[] = {
+    {"*.kubeletExtraArgs.vmodule", "*", "skiff has a log of its own"},
+    {"*.kubeletExtraArgs.*-frequency", "*", kOwnPeriods},
+    {"*.kubeletExtraArgs.housekeeping-interval", "*", kOwnPeriods},
+    {"*.kubeletExtraArgs.kube-api-*", "*", kNoClientLimit},
+    {"*.kubeletExtraArgs.event-*", "*", kNoClientLimit},
+    {"*.kubeletExtraArgs.registry-*", "*", kOwnRuntime},
+    {"*.kubeletExtraArgs.read-only-port", "0", nullptr},
+    {"*.kubeletExtraArgs.anonymous-auth", "false", nullptr},
+    {"*.kubeletExtraArgs.rotate-certificates", "true", nullptr},
+    {"*.nodeRegistration.imagePull*", "*", "skiff does not run kubeadm"},
+    {"*.nodeRegistration.criSocket", "*/run/containerd/containerd.sock", kOwnRuntime},
+    {"KubeletConfiguration.*Frequency", "*", kOwnPeriods},
+    {"KubeletConfiguration.volumeStatsAggPeriod", "*", kOwnPeriods},
+    {"KubeletConfiguration.evictionPressureTransitionPeriod", "*", kOwnPeriods},
+    {"KubeletConfiguration.configMapAndSecretChangeDetectionStrategy", "*", kOwnPeriods},
+    {"KubeletConfiguration.containerLogM*", "*", kOwnPeriods},
+    {"KubeletConfiguration.*Timeout", "*", kOwnPeriods},
+    {"KubeletConfiguration.eventBurst", "*", kNoClientLimit},
+    {"KubeletConfiguration.eventRecordQPS", "*", kNoClientLimit},
+    {"KubeletConfiguration.image*GCAge", "*", kOwnRuntime},
+    {"KubeletConfiguration.maxOpenFiles", "*", kOwnRuntime},
+    {"KubeletConfiguration.readOnlyPort", "0", nullptr},
+    {"KubeletConfiguration.*ManagerPolicy", "[Nn]one", nullptr},
+    {"KubeletConfiguration.authentication.anonymous.enabled", "false", nullptr},
+    {"KubeletConfiguration.authentication.webhook.enabled", "true", nullptr},
+    {"KubeletConfiguration.authorization.mode", "Webhook", nullptr},
     {"*.kubeletExtraArgs.v", "*", "skiff has a log of its own"},
     {"*.kubeletExtraArgs.cgroup-driver", "*", kOwnRuntime},
     {"*.kubeletExtraArgs.serialize-image-pulls", "false", nullptr},
+    {"*.kubeletExtraArgs.serialize-image-pulls", "true", kOwnRuntime},
     {"*.kubeletExtraArgs.fail-swap-on", "false", nullptr},
     {"*.kubeletExtraArgs.authorization-mode", "Webhook", nullptr},
     {"*.kubeletExtraArgs.authentication-token-webhook", "true", nullptr},
@@ -33,6 +62,7 @@ constexpr KnownSetting kKnownOfNode[] = {
     {"*Configuration.timeouts.*", "*", "skiff does not run kubeadm"},
     {"KubeletConfiguration.cgroupDriver", "*", kOwnRuntime},
     {"KubeletConfiguration.serializeImagePulls", "false", nullptr},
+    {"KubeletConfiguration.serializeImagePulls", "true", kOwnRuntime},
     {"KubeletConfiguration.maxParallelImagePulls", "*", kOwnRuntime},
     {"KubeletConfiguration.registry*", "*", kOwnRuntime},
     {"KubeletConfiguration.kubeAPI*", "*", kNoClientLimit},

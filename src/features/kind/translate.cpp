@@ -5,6 +5,7 @@
 #include "containerd.hpp"
 #include "kubeadm_patches.hpp"
 #include "kubeadm_settings.hpp"
+#include "node_images.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/netlink.hpp"
@@ -16,21 +17,6 @@ namespace {
 
 constexpr std::int32_t kApiServerPort = 6443;                            // on kind's nodes
 constexpr const char* kVolumeDirectory = "/var/local-path-provisioner";  // the same
-
-// "kindest/node:v1.35.2@sha256:...", also from a mirror. The patch version is not emulated.
-Result<api::Release> release_of_image(std::string_view image) {
-  const std::string_view name = next_token(image, '@');
-  const std::size_t colon = std::min(name.rfind(':'), name.size());
-  Result<api::Release> release =
-      bad_request("skiff runs no node image; only the version of kindest/node:vX.Y.Z is used");
-  if (name.substr(0, colon).ends_with("kindest/node") && colon < name.size()) {
-    if (const auto tagged = api::release_of(name.substr(colon + 1))) release = tagged;
-  }
-  if (!release || (*release >= api::kOldestRelease && *release <= api::kNewestRelease))
-    return release;
-  return bad_request(fmt::format("skiff implements Kubernetes {} to {}", api::kOldestRelease.text(),
-                                 api::kNewestRelease.text()));
-}
 
 std::optional<api::Release> release_of_nodes(const Config& config, Findings& findings) {
   std::optional<api::Release> out;
@@ -188,7 +174,8 @@ void finish_flags(Translation& out) {
 }  // namespace
 
 Result<localcluster::ClusterDescription> translate(Config config,
-                                                   std::optional<api::Release> release) {
+                                                   std::optional<api::Release> release,
+                                                   const PublishedPorts& published) {
   SKIFF_CHECK(localcluster::LocalCluster::named(config.name));
   std::ranges::stable_sort(config.nodes, {}, &Node::role);
   if (config.nodes.empty() || config.nodes.front().role != Role::control_plane)
@@ -216,7 +203,7 @@ Result<localcluster::ClusterDescription> translate(Config config,
   std::int64_t number = 0;
   for (api::Value& document : documents.nodes)
     translate_node_configuration(std::move(document), documents.kubelet, ++number, out);
-  translate_containerd(config, out);
+  translate_containerd(config, published, out);
   const Networking& networking = config.networking;
   const bool chooses_ranges = networking.has_subnets ||
                               out.flags["cluster-cidr"] != networking.pod_subnet ||

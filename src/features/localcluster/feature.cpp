@@ -4,6 +4,7 @@
 #include "cluster/image_cache.hpp"
 #include "cluster/manager.hpp"
 #include "commands/commands.hpp"
+#include "commands/dns_deployment.hpp"
 #include "nodes/node_options.hpp"
 #include "supervisor/supervisor.hpp"
 
@@ -38,6 +39,7 @@ class LocalClusterFeature final : public Feature {
         {"cache", cache_main, Command::Section::local_clusters,
          "show, prune or export the image cache of local clusters"},
         {kTrimCacheCommand, trim_cache_main},
+        {kDnsPodCommand, dns_pod_main},
         {"tour", tour_main, Command::Section::local_clusters, "run a one-minute demonstration"},
         {"node", node_main, Command::Section::local_clusters,
          "stop or start one node of a local cluster, or open a shell on it"},

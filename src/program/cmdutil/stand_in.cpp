@@ -42,7 +42,7 @@ ProcessStatus read_process_status(const std::string& pid) {
 }
 
 bool is_own_descendant(ProcessStatus process) {
-  const std::string own = std::to_string(::getpid());
+  const std::string own = fmt::to_string(::getpid());
   while (!process.parent.empty() && process.parent != own)
     process = read_process_status(process.parent);
   return !process.parent.empty();

@@ -117,6 +117,7 @@ def test_kind_starts_from_a_save_of_skiff_up(user):
     assert done.stdout == "" and "keep their names from the save: node-1" in done.stderr
     assert read(user.kind_api("kind")) == "first"
     assert user.kind("get nodes").stdout == "node-1\n"
+    user.kind_api("kind").wait_rollout("deployment", "coredns", namespace="kube-system")
     user.kind("delete cluster")
 
 

@@ -131,6 +131,7 @@ class KindUser(LocalUser):
     def __init__(self, *args):
         super().__init__(*args)
         os.link(self.binary, self.home / "kind")  # with a symbolic link, the executable would keep its name
+        self.env["KIND_EXPERIMENTAL_PROVIDER"] = "docker"  # Podman would set up its storage before a test does
 
     def kind(self, line, **options):
         return self.run(self.home / "kind", *shlex.split(line), **options)

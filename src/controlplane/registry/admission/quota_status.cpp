@@ -18,9 +18,9 @@ Result<std::optional<Value>> charged_quota(api::corev1::ResourceQuota quota,
   const api::GroupResource kind{std::string(write.resource.group),
                                 std::string(write.resource.plural)};
   const Value& hard = quota.status().hard().json();
-  Value limits = quota.spec().json();
-  limits.set("hard", hard);
-  const api::QuotaTally tally(std::move(limits));
+  api::Document limits(quota.spec());
+  limits.edit().set_hard(quota.status().hard());
+  const api::QuotaTally tally(std::move(limits).release());
   SKIFF_CHECK(check_specified(write, subresource, quota.name(), tally));
   const api::ResourceList requested = tally.increase(kind, write.old, &write.doc);
   if (requested.empty()) return std::optional<Value>();

@@ -12,6 +12,7 @@
 #include "cluster/environment.hpp"
 #include "cluster/operations.hpp"
 #include "commands/commands.hpp"
+#include "commands/dns_deployment.hpp"
 #include "commands/up_arguments.hpp"
 #include "network/host_names.hpp"
 #include "nodes/host_files.hpp"
@@ -217,6 +218,7 @@ constexpr ErrorReason kNodeNotReady{"NodeNotReady"};
 struct StartGoal {
   NodeStage stage;
   Duration limit;
+  bool is_first = false;  // the cluster is new, or a new copy
 };
 
 Result<StartGoal> start_goal(const UpArguments& requested, bool is_new) {
@@ -226,8 +228,9 @@ Result<StartGoal> start_goal(const UpArguments& requested, bool is_new) {
     SKIFF_TRY(const auto options, server::parse_server_options(requested.values.server_flags));
     waits = !options.node.cluster.uses_cni();
   }
-  if (!waits) return StartGoal{NodeStage::registered, usual};
-  return StartGoal{NodeStage::ready, requested.wait.value_or(usual)};
+  const bool is_first = is_new || requested.is_new_copy;
+  if (!waits) return StartGoal{NodeStage::registered, usual, is_first};
+  return StartGoal{NodeStage::ready, requested.wait.value_or(usual), is_first};
 }
 
 // Changes the cluster from the settings `before` to `after`.
@@ -260,7 +263,11 @@ Task<Result<void>> reconcile_cluster(Env env, LocalCluster cluster, LocalCluster
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client, after.name_of_node(number), name));
   }
   SKIFF_CO_CHECK(co_await add_standard_class(client, after));
-  SKIFF_CO_CHECK(co_await publish_registry(client, after.registry_port));
+  if (after.conventions.context.empty()) {  // scripts for kind publish a registry of their own
+    SKIFF_CO_CHECK(co_await publish_registry(client, after.registry_port));
+  } else if (goal.is_first) {
+    SKIFF_CO_CHECK(co_await add_dns_deployment(env, client, after));
+  }
   if (!ready) co_return make_error(Code::timeout, kNodeNotReady, ready.error().message);
   co_return Result<void>();
 }

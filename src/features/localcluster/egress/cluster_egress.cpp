@@ -1,5 +1,7 @@
 #include "egress/cluster_egress.hpp"
 
+#include "skiff/features/localcluster/kind_registry.hpp"
+
 namespace skiff::localcluster {
 
 ClusterEgress::ClusterEgress(Env env, InitClient& init_client, const PortForwarder& forwarder,
@@ -10,6 +12,7 @@ ClusterEgress::ClusterEgress(Env env, InitClient& init_client, const PortForward
     EgressProxy& proxy = streams_.emplace_back(env, sockets, peers_, forwarder,
                                                static_cast<std::uint16_t>(settings.registry_port));
     proxy.alias_registry(settings.original_registry_ports);
+    proxy.alias_kind_registry(kind_registry_host_port(settings));
     proxy.start();
     datagrams_.emplace_back(env, sockets, peers_).start();
   }

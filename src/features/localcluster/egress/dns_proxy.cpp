@@ -11,8 +11,9 @@ constexpr Duration kDnsIdleTimeout = 10s;
 
 }  // namespace
 
-DnsProxy::DnsProxy(Env env, const EgressSockets& sockets)
+DnsProxy::DnsProxy(Env env, const EgressSockets& sockets, std::optional<HostNames> names)
     : env_(env),
+      names_(std::move(names)),
       relay_(env),
       listener_(env.executor, in_family<asio::ip::tcp>(sockets.v6), sockets.dns_tcp),
       socket_(env.executor, in_family<asio::ip::udp>(sockets.v6), sockets.dns_udp),
@@ -27,6 +28,7 @@ Task<std::string> DnsProxy::forward(std::string query) {
   // Unlike a node, the supervisor reaches a resolver on the host's loopback interface.
   sys::ResolvConf conf = sys::parse_resolv_conf(files::read_or_empty("/etc/resolv.conf"));
   std::string response = co_await relay_.forward(query, std::move(conf));
+  if (!names_) co_return response;
   co_return HostNames::translate(query, std::move(response));
 }
 
@@ -41,7 +43,7 @@ Task<void> DnsProxy::receive_datagrams(TaskGroup* tasks) {
     if (ec) continue;
     std::string query = buffer.substr(0, n);
     // These answers must not depend on a share, which a silent nameserver can use up.
-    if (const auto answer = names_.answer(query)) {
+    if (const auto answer = names_ ? names_->answer(query) : std::nullopt) {
       socket_.send_to(asio::buffer(*answer), from, 0, ec);
     } else if (Shares::Lease lease = queries_.acquire(from.address().to_string())) {
       tasks->spawn("DNS query", answer_datagram(std::move(query), from, std::move(lease)));
@@ -77,7 +79,8 @@ Task<void> DnsProxy::answer_stream(asio::ip::tcp::socket socket, Shares::Lease l
     const auto query = co_await race_for(dns::read_framed(&socket, dns::kMaxQueryBytes),
                                          env_.clock->sleep_for(kDnsIdleTimeout));
     if (!query || query->empty()) break;
-    std::optional<std::string> response = names_.answer(*query);
+    std::optional<std::string> response;
+    if (names_) response = names_->answer(*query);
     if (!response) response = co_await race_for(forward(*query), lease.revoked());
     if (!response || response->empty()) break;
     const auto written = co_await race_for(dns::write_framed(&socket, std::move(*response)),

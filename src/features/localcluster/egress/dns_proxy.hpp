@@ -13,7 +13,8 @@ namespace skiff::localcluster {
 // Use only on the strand of `env`.
 class DnsProxy {
  public:
-  DnsProxy(Env env, const EgressSockets& sockets);
+  // Without `names`, it only relays to the nameservers of /etc/resolv.conf.
+  DnsProxy(Env env, const EgressSockets& sockets, std::optional<HostNames> names = HostNames());
   // Runs in `tasks`, which is joined before the destructor.
   void start(TaskGroup& tasks);
 
@@ -25,7 +26,7 @@ class DnsProxy {
   Task<std::string> forward(std::string query);
 
   Env env_;
-  HostNames names_;
+  std::optional<HostNames> names_;
   dns::Relay relay_;
   asio::ip::tcp::acceptor listener_;
   asio::ip::udp::socket socket_;

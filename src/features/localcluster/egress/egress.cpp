@@ -6,6 +6,7 @@
 
 #include "network/cluster_network.hpp"
 #include "ports/owner_ports.hpp"
+#include "skiff/features/localcluster/kind_registry.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::localcluster {
@@ -120,8 +121,12 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
       std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
     to.port(registry_port_);
   }
+  const bool to_kind_registry = to_host && kind_registry_port_ && to.port() == kKindRegistryPort &&
+                                !host_ports_.contains(to.port());
+  if (to_kind_registry) to.port(*kind_registry_port_);
   const bool to_registry = to_host && to.port() == registry_port_;
-  const bool restricted = to_host && !to_registry && !host_ports_.contains(to.port());
+  const bool restricted =
+      to_host && !to_registry && !to_kind_registry && !host_ports_.contains(to.port());
   if (restricted) forwarded = forwarder_.find_listener(to.port());
   if (restricted && !forwarded) {
     if (reported_.insert(to.port()).second) {

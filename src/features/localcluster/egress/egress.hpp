@@ -26,6 +26,8 @@ class EgressProxy {
   void allow_host_ports(const std::vector<AllowedPort>& ports);
   // Redirects connections to these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
+  // Opens this port of the host as kKindRegistryPort, unless that port itself is allowed.
+  void alias_kind_registry(std::optional<std::uint16_t> port) { kind_registry_port_ = port; }
 
  private:
   using Flow = std::pair<asio::ip::tcp::endpoint, asio::ip::tcp::endpoint>;  // from, to
@@ -51,6 +53,7 @@ class EgressProxy {
   SynGate gate_;
   std::uint16_t registry_port_;
   std::vector<std::string> registry_aliases_;
+  std::optional<std::uint16_t> kind_registry_port_;
   Shares handshake_shares_;  // by destination, because nodes masquerade their pods
   std::map<Flow, Handshake> handshakes_;
   Signal admitted_;

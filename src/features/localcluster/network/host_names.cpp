@@ -4,6 +4,7 @@
 
 #include "network/cluster_network.hpp"
 #include "skiff/api/wellknown/local_addresses.hpp"
+#include "skiff/features/localcluster/kind_registry.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -78,6 +79,7 @@ std::vector<IpAddress> HostNames::addresses_of(const std::string& name) const {
   const std::vector<IpAddress> host = relayed_host_addresses();
   if (name == kHostName || name.ends_with(".localhost")) return host;
   const auto found = hosts_.find(name);
+  if (found == hosts_.end() && name == kKindRegistryName) return host;
   if (found == hosts_.end() && name == kDockerHostName && !is_in_container()) return host;
   if (found == hosts_.end() || name == "localhost") return {};
   std::vector<IpAddress> out;

@@ -194,6 +194,28 @@ configs: {m.test: {tls: {insecure_skip_verify: true}, auth: {username: u, passwo
   CHECK(cluster.warnings.empty());
 }
 
+TEST_CASE("the names of containers lead to the ports that they publish") {
+  const auto config = parse_config(R"(kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+containerdConfigPatches:
+- |
+  [plugins."io.containerd.grpc.v1.cri".registry.mirrors]
+  "docker.io".endpoint = ["http://cache:5000/v2/hub", "http://stopped:5000"]
+  "localhost:5001".endpoint = ["http://kind-registry:5000"]
+)");
+  const auto published = [](const std::string& name, std::uint16_t port) {
+    return name == "cache" && port == 5000 ? std::optional<std::uint16_t>(7000) : std::nullopt;
+  };
+  const auto cluster = translate(*config, {}, published);
+  REQUIRE(cluster);
+  CHECK(cluster->settings.of_node(1).registries == yaml(R"(mirrors:
+  docker.io: {endpoint: ["http://localhost:7000/v2/hub", "http://stopped:5000"]}
+  "localhost:5001": {endpoint: []}
+  "kind-registry:5000": {endpoint: ["http://localhost:5001"]})"));
+  REQUIRE(cluster->warnings.size() == 1);
+  CHECK(cluster->warnings[0].find("stopped") != std::string::npos);
+}
+
 TEST_CASE("mounted hosts.toml files become the registries of their node") {
   const HostDirectory host;
   host.write("quay.io/hosts.toml", R"(server = "https://quay.io"
@@ -225,6 +247,13 @@ TEST_CASE("a setting without effect gets one warning") {
       {"nodes: [{}, {role: worker}]\n" + patch("KubeletConfiguration", "cgroupDriver: systemd"),
        "cgroupDriver"},
       {"networking: {kubeProxyMode: ipvs}", "mode"},
+      {patch("KubeletConfiguration", "syncFrequency: 10s"), "syncFrequency"},
+      {kubelet_arguments("InitConfiguration", "{node-status-update-frequency: 4s}"), "frequency"},
+      {api_server("{service-account-max-token-expiration: 24h}"), "max-token-expiration"},
+      {api_server("{max-mutating-requests-inflight: \"800\"}"), "inflight"},
+      {patch("ClusterConfiguration", "controllerManager: {extraArgs: {concurrent-gc-syncs: 50}}"),
+       "concurrent-gc-syncs"},
+      {patch("KubeProxyConfiguration", "conntrack: {min: 1}"), "conntrack.min"},
       {patch("ClusterConfiguration", "apiVersion: kubeadm.k8s.io/v1beta2, x: y"), "v1beta2"},
       {"nodes: [{image: 'kindest/node:v1.36.0'}]\n" +
            patch("InitConfiguration", "apiVersion: kubeadm.k8s.io/v1beta3"),
