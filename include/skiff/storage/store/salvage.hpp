@@ -18,8 +18,15 @@ struct Salvage {
   std::vector<std::string> lost;
   // Records whose keys are unknown may be lost too, so any key may be missing or outdated.
   bool incomplete = false;
+  // A digest in the database proves that `state` has the current version of each key that is not
+  // volatile, and no other such key. Volatile keys that are not listed may be missing too.
+  bool verified = false;
+  bool closed = false;  // the last process that wrote to the database has closed it
 
-  bool is_lossless() const { return outdated.empty() && lost.empty() && !incomplete; }
+  // But for volatile keys, if it is `verified`.
+  bool is_lossless() const {
+    return !incomplete && (verified || (outdated.empty() && lost.empty()));
+  }
 };
 
 // Another state of the same store, or none.

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "sqlite/sqlite_base.hpp"
@@ -66,11 +67,13 @@ std::size_t local_payload_bytes(std::size_t size) {
 std::optional<RawCell> read_cell(std::string_view page, std::size_t at,
                                  const PageReader& overflow) {
   RawCell cell;
+  const std::size_t start = at;
   const std::uint64_t size = read_varint(page, at);
   cell.rowid = static_cast<std::int64_t>(read_varint(page, at));
   if (size > kMaxPayloadBytes) return std::nullopt;
   const std::size_t local = local_payload_bytes(static_cast<std::size_t>(size));
   if (at + local + (local < size ? 4 : 0) > page.size()) return std::nullopt;
+  cell.bytes_in_page = at - start + local + (local < size ? 4 : 0);
   cell.payload = page.substr(at, local);
   PageNumber next = local < size ? big_endian_word(page, at + local) : 0;
   while (next != 0 && overflow && cell.payload.size() < size) {
@@ -91,6 +94,10 @@ std::optional<RawCell> read_cell(std::string_view page, std::size_t at,
   }
   if (cell.columns == 0) return std::nullopt;
   return cell;
+}
+
+std::size_t big_endian_half(std::string_view bytes, std::size_t at) {
+  return big_endian_word(bytes.substr(at, 2), 0);
 }
 
 std::string_view column_data(const RawCell& cell, const RawCell::Column& column) {
@@ -170,15 +177,42 @@ std::vector<std::optional<RawCell>> read_cells(std::string_view page, const Page
   std::vector<std::optional<RawCell>> cells;
   if (page.size() != kPageBytes || page[0] != kTableLeafPage) return cells;
   const std::size_t count =
-      std::min<std::size_t>(big_endian_word(page, 3) >> 16U, (kPageBytes - kLeafHeaderBytes) / 6);
+      std::min<std::size_t>(big_endian_half(page, 3), (kPageBytes - kLeafHeaderBytes) / 6);
   // Damaged pointers may all lead to one large cell.
   std::uint64_t bytes = 0;
   for (std::size_t i = 0; i < count && bytes < 4 * kMaxPayloadBytes; ++i) {
-    const std::size_t at = big_endian_word(page, kLeafHeaderBytes + 2 * i) >> 16U;
+    const std::size_t at = big_endian_half(page, kLeafHeaderBytes + 2 * i);
     cells.push_back(at < kLeafHeaderBytes ? std::nullopt : read_cell(page, at, overflow));
     if (cells.back()) bytes += cells.back()->payload.size();
   }
   return cells;
+}
+
+bool is_whole_leaf(std::string_view page) {
+  if (page.size() != kPageBytes || page[0] != kTableLeafPage) return false;
+  std::size_t bytes = big_endian_half(page, 5) + static_cast<unsigned char>(page[7]);
+  for (const auto& cell : read_cells(page, nullptr)) {
+    if (!cell) return false;
+    bytes += cell->bytes_in_page;
+  }
+  for (std::size_t free = big_endian_half(page, 1), last = 0; free != 0;) {
+    if (free <= std::exchange(last, free) || free + 4 > kPageBytes) return false;
+    bytes += big_endian_half(page, free + 2);
+    free = big_endian_half(page, free);
+  }
+  return bytes == kPageBytes;
+}
+
+std::vector<PageNumber> read_children(std::string_view page) {
+  constexpr std::size_t kHeaderBytes = 12;
+  if (page.size() != kPageBytes || page[0] != kTableInteriorPage) return {};
+  const std::size_t count = std::min(big_endian_half(page, 3), (kPageBytes - kHeaderBytes) / 2);
+  std::vector<PageNumber> children{big_endian_word(page, 8)};
+  for (std::size_t i = 0; i < count; ++i) {
+    const std::size_t cell = std::min(big_endian_half(page, kHeaderBytes + 2 * i), kPageBytes);
+    children.push_back(big_endian_word(page, cell));
+  }
+  return children;
 }
 
 }  // namespace skiff::store

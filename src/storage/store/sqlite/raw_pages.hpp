@@ -38,6 +38,7 @@ std::uint32_t big_endian_word(std::string_view bytes, std::size_t at);
 struct RawCell {
   std::int64_t rowid = 0;
   std::size_t columns = 0;
+  std::size_t bytes_in_page = 0;
   std::string payload;  // shorter than it should be if an overflow page is missing
 
   // 0 or empty if the column is missing or has another type.
@@ -58,5 +59,9 @@ using PageReader = std::function<std::string(PageNumber)>;
 // The rows in a leaf page of a table; none for any other page. An empty element stands for a cell
 // that cannot be parsed. `overflow` may be empty.
 std::vector<std::optional<RawCell>> read_cells(std::string_view page, const PageReader& overflow);
+// Whether the page is a leaf whose cells and free space add up to its size, so that it lacks none.
+bool is_whole_leaf(std::string_view page);
+// The pages that an interior page of a table points to; none for any other page.
+std::vector<PageNumber> read_children(std::string_view page);
 
 }  // namespace skiff::store

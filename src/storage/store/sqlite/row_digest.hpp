@@ -33,6 +33,9 @@ struct RowDigest {
     --rows;
     hash -= hash_of(row);
   }
+  bool has_same_rows(const RowDigest& other) const noexcept {
+    return rows == other.rows && hash == other.hash;
+  }
 
  private:
   static std::uint64_t hash_of(const RowLinks& row) noexcept {
@@ -44,5 +47,19 @@ struct RowDigest {
     return checksum(std::string_view(bytes, sizeof bytes));
   }
 };
+
+// The revisions of the current versions of all keys that are not volatile. Unlike the rows of
+// `records`, those can be put together from other sources, so this verifies a salvaged state.
+struct StateDigest : RowDigest {
+  void add_version(Revision revision) noexcept { add({revision}); }
+  void apply(Revision revision, Revision previous, bool erase) noexcept {
+    if (!erase) add({revision});
+    if (previous != 0) remove({previous});
+  }
+};
+
+// The IDs of the rows of the table `digest`.
+inline constexpr std::int64_t kRowDigestId = 1;
+inline constexpr std::int64_t kStateDigestId = 2;
 
 }  // namespace skiff::store

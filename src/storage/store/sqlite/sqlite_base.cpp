@@ -110,6 +110,8 @@ Error Connection::error(int code, std::string_view operation) const {
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
       return damaged(sqlite3_errstr(code));
+    case SQLITE_INTERRUPT:
+      return {Code::canceled, "stopped before it could " + what};
     case SQLITE_BUSY:
     case SQLITE_LOCKED:
       return {Code::unavailable, "another skiff uses " + directory_of(path()) +

@@ -40,7 +40,10 @@ Result<void> SqliteFile::transaction(const std::function<int()>& body) {
   if (code == SQLITE_OK) code = write_digest();
   if (code == SQLITE_OK) code = commit_.run();
   vfs_->disk().buffer_until_sync = false;
-  if (code == SQLITE_OK) return {};
+  if (code == SQLITE_OK) {
+    mark_state();
+    return {};
+  }
   digest_ = before;
   encryptor_ = encryptor_before;
   Error failure = error(code, "write");
@@ -158,6 +161,7 @@ int SqliteFile::write_metadata(const Metadata& metadata) {
       .bind(5, metadata.history_bytes)
       .bind(6, metadata.open ? 1 : 0);
   digest_.archived_revision = metadata.archived_revision;
+  digest_.open = metadata.open;
   digest_.due = true;
   return write_metadata_.run();
 }

@@ -24,6 +24,12 @@
 
 namespace skiff::store {
 
+// The state after a transaction, and where that ends in the write-ahead log.
+struct MarkedState {
+  StateDigest digest;
+  WalEnd end;
+};
+
 // PATH-mark: the newest revision that was known to be on disk, written after every durable append
 // and never synced. A write-ahead log that recovers less than this has lost something.
 class DurableRevisionFile {
@@ -36,6 +42,9 @@ class DurableRevisionFile {
   std::optional<Revision> read();
   static std::optional<Revision> decode(std::string_view contents);
   void write(Revision revision);  // best effort
+  // An independent second part, which only a salvage reads.
+  static std::optional<MarkedState> decode_state(std::string_view contents);
+  void write_state(const MarkedState& state);
   void remove();
 
  private:
@@ -171,12 +180,14 @@ class SqliteFile final : private Connection {
   };
   // Rolled back with a failed transaction.
   struct DigestState {
-    RowDigest current;               // of all rows
-    RowDigest stored;                // as it is on disk
-    Revision archived_revision = 0;  // Metadata's, which the table repeats
-    std::size_t uncovered = 0;       // rows and pages appended after `stored`
-    bool due = false;                // `stored` is no longer true
-    bool has_table = false;
+    RowDigest current;                 // of all rows
+    RowDigest stored;                  // as it is on disk
+    Revision archived_revision = 0;    // Metadata's, which the table repeats
+    std::size_t uncovered = 0;         // rows and pages appended after `stored`
+    bool due = false;                  // `stored` is no longer true
+    bool has_table = false;            // with room for both digests
+    std::optional<StateDigest> state;  // empty: it must be computed from the rows
+    bool open = false;                 // Metadata's, which the table repeats
   };
   // What a step of compaction does, applied when it commits.
   struct HistoryChange {
@@ -221,7 +232,9 @@ class SqliteFile final : private Connection {
   Result<void> load_digest();
   void add_to_digest(const RowLinks& row, std::size_t bytes);
   int delete_row(Revision revision);
+  std::optional<StateDigest> compute_state_digest();
   int write_digest();
+  void mark_state();
 
   const BufferedRecord* find_buffered(const BufferChanges& changes, std::string_view key) const;
   void plan_write(const Record& record, BufferChanges& changes, std::vector<Row>& rows) const;

@@ -72,6 +72,7 @@ Result<void> SqliteFile::fill_with_history(SqliteFile& from, const RepairOptions
   metadata.open = true;
   Result<void> copied;
   const Result<void> committed = transaction([&] {
+    digest_.state.reset();  // the rows link to versions that are not among them
     copied = copy_rows(from, repair, state);
     if (copied) copied = copy_blocks(from, metadata);
     return copied ? write_metadata(metadata) : SQLITE_ABORT;

@@ -17,6 +17,7 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const StateSource& st
       return code;
     }
     digest_.current = RowDigest();
+    digest_.state = StateDigest();
     int inserted = SQLITE_OK;
     read = state([&](const Record& record) {
       if (!record.erase && inserted == SQLITE_OK) inserted = insert(record, 0);

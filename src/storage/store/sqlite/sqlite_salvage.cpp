@@ -48,6 +48,11 @@ struct DamagedRecord {
   bool erase;
 };
 
+struct Write {
+  Revision previous = 0;
+  bool erase = false;
+};
+
 using KeysByRevision = std::unordered_map<Revision, const std::string*>;
 
 const std::string* find_key(const KeysByRevision& keys, Revision revision) {
@@ -60,11 +65,13 @@ class Salvager {
   Salvager(const std::string& path, const Encryptor* encryptor)
       : path_(path), encryptor_(encryptor) {}
 
-  Result<Salvage> run(const SavedState& snapshot, std::optional<Revision> needed) {
+  Result<Salvage> run(WalScope scope, const SavedState& snapshot, std::optional<Revision> needed) {
     for (const Record& record : snapshot.records) keys_[record.item->key].snapshot = &record;
     const RowVisitors visitors{std::bind_front(&Salvager::add_record, this),
                                std::bind_front(&Salvager::add_superseded, this)};
-    SKIFF_TRY(const RawScan scan, scan_database(path_, visitors));
+    SKIFF_TRY(const RawScan scan, scan_database(path_, scope, visitors));
+    has_damaged_frames_ = scan.has_damaged_frames;
+    out_.closed = scan.closed;
     out_.revision = scan.durable;
     out_.incomplete = !scan.complete || scan.durable < needed.value_or(0);
     if (needed && scan.verified >= needed) {
@@ -79,10 +86,30 @@ class Salvager {
           needed ? out_.incomplete && snapshot.revision < *needed : out_.incomplete || went_back;
     }
     for (auto& [key, evidence] : keys_) SKIFF_CHECK(decide(key, evidence));  // data keys first
+    for (const auto& [digest, has_later_rows] : scan.states) {
+      if (needed ? digest.until >= *needed : has_later_rows) verify(digest);
+    }
     return std::move(out_);
   }
 
+  bool has_damaged_frames() const { return has_damaged_frames_; }
+
  private:
+  // `expected` is that of the state before the newest rows.
+  void verify(StateDigest expected) {
+    const Revision until = expected.until;
+    for (const auto& [revision, write] : durable_writes_) {
+      if (revision > until) expected.apply(revision, write.previous, write.erase);
+    }
+    StateDigest found;
+    for (const Record& record : out_.state) {
+      if (!record.is_volatile) found.add_version(record.item->modified);
+    }
+    if (!found.has_same_rows(expected)) return;
+    out_.verified = true;
+    out_.incomplete = false;
+  }
+
   void add_intact(const RawRecord& raw, KeyEvidence& evidence) {
     superseded_.insert(raw.previous);
     if ((raw.flags & kErase) != 0) {
@@ -102,6 +129,8 @@ class Salvager {
     KeyEvidence& evidence = keys_[std::string(raw.key)];
     evidence.in_database = true;
     evidence.written = std::max(evidence.written, raw.revision);
+    if ((raw.flags & kVolatile) == 0)
+      durable_writes_[raw.revision] = {raw.previous, (raw.flags & kErase) != 0};
     add_intact(raw, evidence);
   }
 
@@ -202,7 +231,9 @@ class Salvager {
   const Encryptor* encryptor_;
   std::map<std::string, KeyEvidence> keys_;
   std::vector<DamagedRecord> damaged_;
-  std::set<Revision> superseded_;  // according to verified links
+  std::set<Revision> superseded_;                       // according to verified links
+  std::unordered_map<Revision, Write> durable_writes_;  // the intact rows of `records`
+  bool has_damaged_frames_ = false;
   Salvage out_;
 };
 
@@ -210,7 +241,13 @@ class Salvager {
 
 Result<Salvage> salvage_database(const std::string& path, const Encryptor* encryptor,
                                  const SavedState& snapshot, std::optional<Revision> needed) {
-  return Salvager(path, encryptor).run(snapshot, needed);
+  {
+    // What a power cut has left of an unacknowledged write is no damage.
+    Salvager as_at_start(path, encryptor);
+    SKIFF_TRY(Salvage found, as_at_start.run(WalScope::before_damage, snapshot, needed));
+    if (found.is_lossless() || !as_at_start.has_damaged_frames()) return found;
+  }
+  return Salvager(path, encryptor).run(WalScope::all, snapshot, needed);
 }
 
 }  // namespace skiff::store

@@ -30,6 +30,7 @@ Result<void> SqliteFile::remove_withdrawn() {
     for (const Revision row : withdrawn_rows_) {
       if (const int code = delete_row(row); code != SQLITE_OK) return code;
     }
+    digest_.state.reset();  // it has counted those rows
     return insert(end, 0);
   }));
   withdrawn_rows_.clear();

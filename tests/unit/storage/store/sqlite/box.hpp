@@ -26,12 +26,24 @@ inline void overwrite(const std::string& path, std::size_t at, std::string_view 
   REQUIRE(file.write(bytes.data(), static_cast<std::streamsize>(bytes.size())));
 }
 
-// Flips a bit in the byte at `offset` of each occurrence of `text`.
-inline void flip(const std::string& path, const std::string& text, std::size_t offset = 0) {
+// Flips `bits` in the byte at `offset` of each occurrence of `text`. A salvage corrects a single
+// one.
+inline void flip(const std::string& path, const std::string& text, std::size_t offset = 0,
+                 unsigned bits = 1) {
   const std::string bytes = file_contents(path);
   REQUIRE(has(bytes, text));
   for (auto at = bytes.find(text); at != bytes.npos; at = bytes.find(text, at + 1))
-    overwrite(path, at + offset, std::string(1, static_cast<char>(bytes[at + offset] ^ 1)));
+    overwrite(path, at + offset, std::string(1, static_cast<char>(bytes[at + offset] ^ bits)));
+}
+
+inline void execute_sql(const std::string& path, const std::string& sql) {
+  sqlite3* db = nullptr;
+  REQUIRE(sqlite3_open(path.c_str(), &db) == SQLITE_OK);
+  // A flipped bit fires no trigger.
+  sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, nullptr);
+  sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+  CHECK(sqlite3_exec(db, sql.c_str(), nullptr, nullptr, nullptr) == SQLITE_OK);
+  sqlite3_close(db);
 }
 
 // Sets that flag in the row with `value`, and changes no checksum of skiff's.
@@ -124,8 +136,10 @@ struct Box : Machine {
   // Returns the result, after checking that it names each key that differs from `expected`.
   Salvage salvage(const State& expected) const {
     SavedState saved{0, snapshot};
-    for (const Record& one : snapshot)
+    for (Record& one : saved.records) {
       saved.revision = std::max(saved.revision, one.item->modified);
+      one.is_volatile = one.item->key.starts_with("/events/");
+    }
     const Salvage out = salvage_database(options.path, options.encryptor.get(), saved).value();
     State differing = expected;
     for (const Record& record : out.state) {
@@ -134,6 +148,10 @@ struct Box : Machine {
         differing.erase(key);
       if (key.starts_with("/maps/") && isdigit(key.back()))
         CHECK(record.item->value.ends_with(key));
+    }
+    if (out.verified && !out.incomplete) {
+      std::erase_if(differing, [](const auto& one) { return one.first.starts_with("/events/"); });
+      CHECK(differing == State());
     }
     for (const std::string& key : out.outdated) differing.erase(key);
     if (!out.incomplete) CHECK(differing.size() <= out.lost.size());

@@ -2,20 +2,12 @@
 #include <catch2/catch_test_macros.hpp>
 #include <catch2/generators/catch_generators.hpp>
 
-#include "unit/storage/store/machine.hpp"
+#include "unit/storage/store/sqlite/box.hpp"
 
 namespace skiff::store::testing::sqlite_digest_test {
 namespace {
 
-void execute_sql(const std::string& path, const std::string& sql) {
-  sqlite3* db = nullptr;
-  REQUIRE(sqlite3_open(path.c_str(), &db) == SQLITE_OK);
-  // A flipped bit fires no trigger.
-  sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, nullptr);
-  sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
-  CHECK(sqlite3_exec(db, sql.c_str(), nullptr, nullptr, nullptr) == SQLITE_OK);
-  sqlite3_close(db);
-}
+using single_server::execute_sql;
 
 // Writes /k0 to /k99, and then a second version of /k0.
 void write_hundred_keys(Machine& machine) {

@@ -75,7 +75,7 @@ TEST_CASE(
   bytes.resize(kHead + (used + kFrame - 1) / kFrame * kFrame);
   const std::string mark = file_contents(path + "-mark");
   const std::string database = file_contents(path);
-  REQUIRE(mark.size() == 24);
+  REQUIRE(mark.size() >= 24);
   const auto put_back = [&] {
     write_contents(path, database);
     write_contents(path + "-mark", mark);

@@ -158,6 +158,7 @@ TEST_CASE("repair: a row that the digest does not cover cannot turn into a delet
   Directory directory;
   Box box(directory);
   box.write_samples();
+  box.write(put("/maps/first", "v"));
   box.write(put("/maps/new", "new value"));
   box.crash();
   mark_as_deletion(directory.file(), "new value");

@@ -75,8 +75,8 @@ TEST_CASE("salvage: a damaged record is replaced by its newest intact version, o
   const Record saved{box.store->get("/maps/only").value()};
   box.stop();
   CHECK(box.salvage(expected).is_lossless());
-  flip(directory.file(), "current value");
-  flip(directory.file(), GENERATE("its one version", "/maps/only"), 7);
+  flip(directory.file(), "current value", 0, 3);
+  flip(directory.file(), GENERATE("its one version", "/maps/only"), 7, 3);
   Salvage found = box.salvage(expected);
   CHECK(found.outdated == Keys{"/maps/a"});
   CHECK(found.lost.size() == 1);
@@ -95,10 +95,10 @@ TEST_CASE("salvage: a key that turns into another is not lost silently") {
   box.must_start();
   if (has_earlier_version) box.write(put("/pods/web-0", "old"));
   box.write(put("/pods/web-0", "new"));
-  box.write(put("/pods/web-1", "other"));
+  box.write(put("/pods/web-3", "other"));
   const State expected = box.state();
   box.stop();
-  flip(directory.file(), "/pods/web-0new", 10);
+  flip(directory.file(), "/pods/web-0new", 10, 3);
   const Salvage found = box.salvage(expected);
   CHECK(found.incomplete == !has_earlier_version);
   CHECK(found.outdated == (has_earlier_version ? Keys{"/pods/web-0"} : Keys{}));
@@ -109,12 +109,91 @@ TEST_CASE("salvage: a row that the digest does not cover cannot turn into a dele
   Directory directory;
   Box box(directory);
   box.write_samples();
+  box.write(put("/maps/first", "v"));
   box.write(put("/maps/a", "newest value"));
   box.write(put("/maps/last", "v"));
   const State expected = box.state();
   box.crash();
   mark_as_deletion(directory.file(), "newest value");
-  CHECK(box.salvage(expected).outdated == Keys{"/maps/a"});
+  CHECK(box.salvage(expected).is_lossless());
+  flip(directory.file("db-wal"), "newest value", 0, 3);
+  CHECK(!box.salvage(expected).is_lossless());
+}
+
+TEST_CASE("salvage: a single flipped bit is corrected") {
+  Directory directory;
+  Box box(directory);
+  const State expected = crash_after_writes(box);
+  SECTION("in a value") { flip(directory.file("db-wal"), "write 4", 2, 16); }
+  SECTION("in a key") { flip(directory.file("db-wal"), "/maps/w9x", 7, 1); }
+  CHECK(!box.start());
+  CHECK(box.salvage(expected).is_lossless());
+}
+
+TEST_CASE("salvage: a lost frame whose rows are in later ones costs nothing") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  for (int i = 0; i < 10; ++i) box.write(put(fmt::format("/maps/w{}x", i), "small"));
+  const State expected = box.state();
+  box.crash();
+  const std::size_t at = file_contents(directory.file("db-wal")).find("/maps/w4x");
+  overwrite(directory.file("db-wal"), at / 4096 * 4096, std::string(4096, '\0'));
+  CHECK(box.salvage(expected).is_lossless());
+  fs::remove(directory.file("db-mark"));
+  CHECK(!box.salvage(expected).is_lossless());
+}
+
+TEST_CASE("salvage: the table of release 0.2.0 gets the digest of the state") {
+  Directory directory;
+  Box box(directory);
+  box.write_samples();
+  box.stop();
+  execute_sql(directory.file(),
+              "CREATE TABLE old AS SELECT * FROM digest WHERE id=1; DROP TABLE digest;"
+              "CREATE TABLE digest(id INTEGER PRIMARY KEY CHECK(id=1), until, rows, hash, moved);"
+              "INSERT INTO digest SELECT * FROM old; DROP TABLE old");
+  box.must_start();
+  State expected = box.state();
+  box.stop();
+  CHECK(!box.salvage(expected).verified);
+  box.must_start();
+  box.write(put("/maps/a", "later"));
+  expected = box.state();
+  box.stop();
+  CHECK(box.salvage(expected).verified);
+}
+
+// Box::salvage() fails if a wrong state passes for verified.
+TEST_CASE("salvage: whichever block is lost, a state with all keys is known to have them") {
+  const bool crashed = GENERATE(false, true);
+  SeededRandom random(5);
+  Directory directory;
+  Box box(directory);
+  box.fill(random);
+  box.churn(random, 1);
+  const State expected = box.state();
+  crashed ? box.crash() : box.stop();
+  const auto count_right = [&](const Salvage& found) {
+    return std::ranges::count_if(found.state, [&](const Record& record) {
+      const auto wanted = expected.find(record.item->key);
+      if (record.item->key.starts_with("/events/")) return false;
+      return wanted != expected.end() && wanted->second.second == record.item->modified;
+    });
+  };
+  const auto all = count_right(box.salvage(expected));
+  const std::string bytes = file_contents(directory.file());
+  int lossy = 0;
+  for (std::size_t at = 0; at < bytes.size(); at += 4096) {
+    CAPTURE(crashed, at);
+    overwrite(directory.file(), at, std::string(4096, '\0'));
+    const Salvage found = box.salvage(expected);
+    const auto durable = std::ranges::count_if(found.state, std::not_fn(&Record::is_volatile));
+    CHECK(found.is_lossless() == (count_right(found) == all && durable == all));
+    lossy += found.is_lossless() ? 0 : 1;
+    overwrite(directory.file(), at, bytes.substr(at, 4096));
+  }
+  CHECK(lossy > 0);
 }
 
 TEST_CASE("salvage: a lost page costs only its rows, and brings back no deleted key") {
@@ -139,7 +218,7 @@ TEST_CASE("salvage: a lost page costs only its rows, and brings back no deleted 
     const auto first = static_cast<unsigned char>(bytes[2 * 4096 + cell + 3]);
     overwrite(directory.file(), (first - 1U) * 4096, std::string(4096, '\0'));
     const Salvage found = box.salvage(expected);
-    CHECK(found.incomplete);
+    CHECK(found.verified);
     State maps = expected;
     std::erase_if(maps, [](const auto& entry) { return entry.first.starts_with("/events/"); });
     for (const Record& record : found.state)
