@@ -5,6 +5,7 @@
 
 #include "common/records.hpp"
 #include "skiff/storage/store/format.hpp"
+#include "skiff/storage/store/history_fork.hpp"
 #include "storage/log_reader.hpp"
 
 namespace skiff::raft {
@@ -17,12 +18,11 @@ struct LoggedWrites {
   bool complete = true;
 };
 
-Result<Entries::Loaded> read_remaining_entries(const EntriesOptions& options) {
+Result<StoredLog> read_remaining_entries(const EntriesOptions& options) {
   Result<StoredLog> stored = read_stored_log(options);
-  if (stored) return std::move(stored->loaded);
-  if (stored.error().code != Code::not_found) return stored.error();
-  Entries::Loaded none;
-  if (options.existed) none.state.doubt = Doubt::total();
+  if (stored || stored.error().code != Code::not_found) return stored;
+  StoredLog none;
+  if (options.existed) none.loaded.state.doubt = Doubt::total();
   return none;
 }
 
@@ -52,6 +52,36 @@ Result<LoggedWrites> decode_writes(const Entries::Loaded& loaded,
   return out;
 }
 
+// Whether the database has the writes of all entries that are damaged or missing. It gets them in
+// the order of the log.
+bool has_lost_writes(const store::Salvage& database, const StoredLog& log,
+                     const store::Encryptor* encryptor) {
+  if (!database.is_lossless()) return false;
+  if (database.closed && !log.was_left_open) return true;
+  bool reaches_last_entries = false;
+  for (const Entry& entry : log.last_entries) {
+    if (entry.kind != Entry::Kind::records) continue;
+    const Result<std::vector<store::Record>> records = decode_records(*entry.data, encryptor);
+    if (!records) return false;
+    for (const store::Record& record : *records) {
+      const bool is_stored = record.item->modified <= database.revision;
+      if (!is_stored && !record.is_volatile) return false;
+      reaches_last_entries |= is_stored;
+    }
+  }
+  return reaches_last_entries;
+}
+
+// Then the database is not needed. A snapshot from before a fork may be of the abandoned branch.
+bool continues_snapshot(const LoggedWrites& writes, const store::SavedState& snapshot) {
+  const auto is_later_fork = [&](const auto& write) {
+    return write.first.starts_with(store::kForkRecords) &&
+           write.second.item->modified > snapshot.revision;
+  };
+  return writes.complete && writes.after && *writes.after <= snapshot.revision &&
+         std::ranges::none_of(writes.newest, is_later_fork);
+}
+
 void apply_writes(const LoggedWrites& writes, store::Salvage& found) {
   std::map<std::string, store::Record> state;
   for (const store::Record& record : found.state) state.emplace(record.item->key, record);
@@ -77,7 +107,6 @@ void apply_writes(const LoggedWrites& writes, store::Salvage& found) {
   for (auto& [key, record] : state) found.state.push_back(std::move(record));
   found.lost.assign(lost.begin(), lost.end());
   found.outdated.assign(outdated.begin(), outdated.end());
-  found.incomplete |= !writes.complete;
 }
 
 }  // namespace
@@ -85,7 +114,8 @@ void apply_writes(const LoggedWrites& writes, store::Salvage& found) {
 Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::string& database,
                                       const store::Encryptor* encryptor,
                                       const store::SavedState& snapshot) {
-  SKIFF_TRY(const Entries::Loaded loaded, read_remaining_entries(entries));
+  SKIFF_TRY(const StoredLog log, read_remaining_entries(entries));
+  const Entries::Loaded& loaded = log.loaded;
   const bool lacks_end = loaded.state.doubt && !loaded.state.doubt->servers.empty();
   const auto servers =
       decode_servers(lacks_end ? loaded.state.doubt->servers : newest_servers(loaded));
@@ -98,7 +128,11 @@ Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::
   if (writes.after && writes.last < snapshot.revision) writes.complete = false;  // an older copy
   const auto needed = writes.complete ? writes.after : std::nullopt;
   SKIFF_TRY(store::Salvage found, store::salvage_database(database, encryptor, snapshot, needed));
+  if (!found.is_lossless() && continues_snapshot(writes, snapshot))
+    found = {.revision = std::max(found.revision, snapshot.revision), .state = snapshot.records};
+  const bool has_all_writes = writes.complete || has_lost_writes(found, log, encryptor);
   apply_writes(writes, found);
+  found.incomplete |= !has_all_writes;
   return found;
 }
 

@@ -7,8 +7,8 @@
 namespace skiff::raft {
 
 // Like store::salvage_database() for the inner log at `database`, with the writes of the intact
-// entries on top. The result is incomplete if entries are lost or end before `snapshot`. Fails with
-// conflict if the entries name several members.
+// entries on top. The result is incomplete if entries are lost or end before `snapshot`, unless the
+// database has their writes. Fails with conflict if the entries name several members.
 //
 // Blocks, and writes nothing. No process may write to the files.
 Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::string& database,

@@ -62,6 +62,9 @@ class LogReader {
     }
     examine_end();
     assemble();
+    out_.was_left_open = mark_ && !mark_->closed;
+    if (!damage_.empty() && mark_ && !files.empty())
+      SKIFF_CHECK(read_last_entries(files.back().seq));
     return std::move(out_);
   }
 
@@ -149,6 +152,25 @@ class LogReader {
       if (decode_record(rest().substr(at), file.seq)) later_record_ = {file.seq, segment.end + at};
       if (const auto found = decode_trailer(rest().substr(at), file.seq))
         later_trailer_ = std::max(later_trailer_.value_or(Position()), found->last);
+    }
+    return {};
+  }
+
+  Result<void> read_last_entries(std::uint64_t seq) {
+    SKIFF_TRY(const std::string contents, read_log_file(path(seq)));
+    std::vector<Entry> run;
+    for (std::size_t at = kSegmentHeaderBytes; at < contents.size();) {
+      const std::string_view rest = std::string_view(contents).substr(at);
+      const auto payload = decode_record(rest, seq);
+      if (payload) {
+        if (auto batch = decode_batch(*payload))
+          std::ranges::move(batch->entries, std::back_inserter(run));
+        at += record_bytes(payload->size());
+        continue;
+      }
+      if (decode_trailer(rest, seq) && LogOffset{seq, at} >= mark_->end) out_.last_entries = run;
+      run.clear();
+      at += 8;
     }
     return {};
   }

@@ -21,6 +21,10 @@ struct StoredLog {
   std::vector<std::uint64_t> unused;  // segments that a crash has left; not part of the log
   bool torn = false;                  // the newest segment has remains of a write after its end
   std::uint64_t highest_seq = 0;      // of any file that exists or has existed
+  bool was_left_open = false;         // according to the mark
+  // If `loaded.damage` is set: the entries of the intact records with which the log certainly ends.
+  // An object's value could pass for the first of those records, so they must not be applied.
+  std::vector<Entry> last_entries;
 };
 
 // The sequence numbers of the segment files, in order.
