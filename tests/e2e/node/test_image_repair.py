@@ -1,11 +1,12 @@
-"""Damaged layers are replaced by the next import or pull, and a damaged index loses no layers."""
+"""Damaged layers are replaced from their copies or by the next import or pull, and a damaged index loses no layers."""
 import os
 import shutil
 
 import pytest
 
 import sandbox
-from common import wait_for
+from clusters import wait_for_status
+from common import run, wait_for
 from images import Registry, busybox_rootfs, digest, entry, hard_link, image_config, layer, preload
 from manifests import busybox_pod
 from nodes import Server
@@ -87,6 +88,49 @@ def test_pull_for_a_pod_repairs_a_layer(server, registry, unpacked):
     server.start()
     assert server.run_script(PULLED, "cat /d/f /twin", imagePullPolicy="IfNotPresent") == "goodgood"
     server.load(*layers(), name="app:1")
+
+
+def copy_without_attributes(images):
+    run("cp", "-r", images, f"{images}.copy")
+    shutil.rmtree(images)
+    os.rename(f"{images}.copy", images)
+
+
+def damage_file(damage):
+    return lambda images: damage(next(images.glob("layers/*/d/f")))
+
+
+@pytest.mark.isolated
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param(damage_file(flip_bytes), id="content"),
+        pytest.param(lambda images: shutil.rmtree(images / "layers"), id="no-layers", marks=pytest.mark.full),
+        pytest.param(lambda images: run("chmod", "-R", "o-w", images), id="chmod", marks=pytest.mark.full),
+        pytest.param(copy_without_attributes, id="cp", marks=pytest.mark.full),
+    ],
+)
+def test_imported_and_preloaded_images_are_repaired_without_their_archives(damage):
+    server, shared = Server(), layer(entry("shared", b"", mode=0o666))
+    preload(server, "preloaded:1", layers=[busybox_rootfs(), shared])
+    server.start_node().load(layers()[0], shared, name="app:1")
+    assert server.run_script("preloaded:1") == ""
+    server.stop()
+    shutil.rmtree(server.data / "preload")
+    damage(server.data / "images")
+    server.start()
+    assert server.run_script("app:1", "cat /d/f; stat -c ' %a' /shared") == "good 666"
+    assert server.run_script("preloaded:1", "stat -c %a /shared") == "666"
+    wait_for_status(server, "repaired images")
+
+
+def test_the_copy_of_an_import_is_compressed_and_goes_with_its_image(server):
+    large = layer(entry("zeros", bytes(1 << 20)))
+    name = server.load(large)
+    (copy,) = server.data.glob(f"images/packed/{digest(large).removeprefix('sha256:')}.*")
+    assert copy.stat().st_size < 1 << 16
+    server.skiff("image", "rm", name)
+    wait_for("the removal", lambda: not copy.exists())
 
 
 def check_restarts_keep_the_layers(server, damage, *files):

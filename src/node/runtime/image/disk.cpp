@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -113,7 +112,7 @@ void remove_tree(const std::string& path) noexcept {
   }
 }
 
-Result<ImageIndex> ImageDisk::open(const DamageReporter& report) const {
+Result<ImageIndex> ImageDisk::open(const DamageReporter& report, const UnpackLimits& limits) const {
   for (const char* name :
        {"", "/blobs/sha256", "/layers", "/checksums", "/ingest", "/builtin", "/packed"}) {
     std::error_code error;
@@ -125,6 +124,7 @@ Result<ImageIndex> ImageDisk::open(const DamageReporter& report) const {
   // Layers contain untrusted setuid programs at paths that their author knows (CVE-2021-41103).
   if (::chmod(root_.c_str(), 0700) != 0) return errno_error(errno, "chmod " + root_);
   SKIFF_TRY(ImageIndex index, read_index(report));
+  if (!cache_) restore_missing_layers(index, limits, report);
   std::erase_if(index.layers, [this](const auto& layer) { return !require_layer(layer.first); });
   std::vector<std::string> imports;
   const std::size_t lost = std::erase_if(index.images, [&](const auto& image) {
@@ -478,38 +478,6 @@ Result<void> ImageDisk::sync() const {
   return files::sync_parent_directory(layer_path(""));
 }
 
-void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
-                                CompressedLayerRetention retention) const {
-  struct statvfs disk {};
-  // Peers that have the same cache need none.
-  const bool has_space = !cache_ && ::statvfs(root_.c_str(), &disk) == 0 &&
-                         disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
-  if (!has_space || ::rename(path.c_str(), compressed_path(layer).c_str()) != 0)
-    ::unlink(path.c_str());
-  for (const auto& name : files::list_or_empty(root_ + "/packed")) {
-    const std::string old = root_ + "/packed/" + name;
-    struct stat s {};
-    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < retention.oldest))
-      ::unlink(old.c_str());
-  }
-}
-
-Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
-  const Error not_found_error{Code::not_found, "no such layer"};
-  for (const auto* name : {&layer.diff_id, &layer.digest}) {
-    if (!is_digest_name(*name)) return not_found_error;
-  }
-  const int fd = ::open(compressed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return not_found_error;
-  return fd;
-}
-
-void ImageDisk::remove_compressed(const std::string& prefix) const {
-  for (const auto& name : files::list_or_empty(root_ + "/packed")) {
-    if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
-  }
-}
-
 std::string ImageDisk::discard(const std::string& path) const {
   struct stat s {};
   const bool exists = ::lstat(path.c_str(), &s) == 0;
@@ -540,6 +508,11 @@ std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& laye
   }
   for (const auto& name : files::list_or_empty(root_ + "/blobs/sha256")) {
     if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
+  }
+  for (const auto& name : files::list_or_empty(root_ + "/packed")) {
+    const std::string hex = name.substr(0, name.find('.'));
+    if (name.ends_with(kImportedSuffix) && !kept_layers.contains(hex) && !kept_blobs.contains(hex))
+      orphans.push_back(imported_path(hex));
   }
   for (const auto& name : files::list_or_empty(root_ + "/ingest")) {
     if (may_be_mounted(name)) continue;

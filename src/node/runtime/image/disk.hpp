@@ -31,6 +31,8 @@ struct CompressedLayerRetention {
   unsigned free_percent = 0;  // minimum free disk space
 };
 
+inline constexpr const char* kImportedSuffix = ".imported";
+
 class ImageDisk {
  public:
   ImageDisk() = default;
@@ -55,13 +57,18 @@ class ImageDisk {
   std::string compressed_path(const LayerDigests& layer) const {
     return root_ + "/packed/" + layer.diff_id + "." + layer.digest;
   }
+  // The copy of an imported layer or configuration. It does not expire.
+  std::string imported_path(const std::string& hex) const {
+    return root_ + "/packed/" + hex + kImportedSuffix;
+  }
+  std::string staging_path() const { return root_ + "/ingest"; }
   std::string builtin_path(const std::string& hex) const { return root_ + "/builtin/" + hex; }
 
   // Makes the directories and reads index.json. If that is missing or damaged, restores it from
   // its copy and from the layers and configurations on disk. Drops the images whose layers are
-  // missing, so that they are pulled again, and migrates the index of an earlier release. Logs
-  // each repair.
-  Result<ImageIndex> open(const DamageReporter& report = {}) const;
+  // missing and were not kept, so that they are pulled again, and migrates the index of an earlier
+  // release. Logs each repair.
+  Result<ImageIndex> open(const DamageReporter& report = {}, const UnpackLimits& limits = {}) const;
   // Replaces index.json and its copy durably.
   Result<void> write_index(const std::string& encoded) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
@@ -102,11 +109,14 @@ class ImageDisk {
   std::vector<std::string> scrub_blobs(const ImageIndex& index, const DamageReporter& report) const;
   void scrub_builtin(const std::string& hex, const std::string& tag, const std::string& executable,
                      Pace& pace, const DamageReporter& report) const;
-  // Unpacks the layer again from what keep_compressed() has kept. Returns whether it could.
-  bool unpack_kept(const std::string& diff_id, const UnpackLimits& limits) const;
+  // Writes the layer or configuration again from what a pull or an import has kept. Returns whether
+  // it could.
+  bool restore_kept(const std::string& hex, const UnpackLimits& limits) const;
+  bool keeps_imports() const noexcept { return !cache_; }  // nothing repairs the layers of a cache
+  bool has_copy(const std::string& hex) const;             // at imported_path()
 
-  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it and all other
-  // kept files. Also removes expired ones.
+  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it and the other
+  // pulled files. Also removes expired ones.
   void keep_compressed(const std::string& path, const LayerDigests& layer,
                        CompressedLayerRetention retention) const;
   // The caller closes it. Fails with not_found, also for malformed digests.
@@ -138,6 +148,8 @@ class ImageDisk {
   Result<NewLayer> create_layer(const std::string& id, const Fill& fill) const;
   Result<void> commit_layer(const std::string& staging, const NewLayer& layer) const;
   Result<ImageIndex> read_index(const DamageReporter& report) const;
+  void restore_missing_layers(const ImageIndex& index, const UnpackLimits& limits,
+                              const DamageReporter& report) const;
   void adopt_unlisted(ImageIndex& index) const;
   void migrate(ImageIndex& index) const;
   void flag_lost_owners(ImageIndex& index) const;
@@ -167,6 +179,9 @@ bool may_be_mounted(std::string_view name);
 // Whether this process can give files to other users. Root in a user namespace cannot if only one
 // ID is mapped.
 bool can_set_owners();
+
+// Those of its layers that are not generated.
+std::vector<std::string> diff_ids_of(const ImageRecord& image);
 
 // The IDs that the generated layers of an image with these layers would have: one for the hard
 // links of each layer, and last the one for inherited directories.

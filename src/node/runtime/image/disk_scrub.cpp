@@ -223,11 +223,4 @@ void ImageDisk::scrub_builtin(const std::string& hex, const std::string& tag,
   report("", "the built-in image " + tag + " was damaged; skiff copied it from " + executable);
 }
 
-bool ImageDisk::unpack_kept(const std::string& diff_id, const UnpackLimits& limits) const {
-  return std::ranges::any_of(files::list_or_empty(root_ + "/packed"), [&](const auto& name) {
-    return name.starts_with(diff_id + ".") &&
-           unpack_file(root_ + "/packed/" + name, diff_id, "", limits);
-  });
-}
-
 }  // namespace skiff::runtime

@@ -7,7 +7,9 @@
 
 #include "image/archive.hpp"
 #include "image/digest.hpp"
+#include "image/layer_copy.hpp"
 #include "image/state.hpp"
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 
@@ -50,21 +52,54 @@ std::set<std::string> digest_names(const ArchivedImage& image,
   return out;
 }
 
-// Unpacks the layers in `wanted`, which maps entry names to diff IDs.
-Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageDisk& disk,
-                                             const std::map<std::string, std::string>& wanted,
-                                             const UnpackLimits& limits) {
+struct WantedLayer {
+  std::string diff_id;
+  bool unpacks = true;
+  bool keeps_copy = false;
+};
+using WantedLayers = std::map<std::string, WantedLayer>;  // by the name of the archive's entry
+
+void note_lost_copy(const Result<void>& kept) {
+  if (kept) return;
+  log::warn("runtime", "keeping no copy for the repair of an image", {{"error", kept.error()}});
+}
+
+// Returns the layers that it has unpacked.
+Result<std::vector<NewLayer>> read_wanted(ImageArchive& archive, const ImageDisk& disk,
+                                          const WantedLayers& wanted, const UnpackLimits& limits) {
   std::vector<std::string> names;
-  for (const auto& [name, diff_id] : wanted) names.push_back(name);
+  for (const auto& [name, layer] : wanted) names.push_back(name);
   std::vector<NewLayer> layers;
-  auto done = archive.read_layers(
-      names, [&](const std::string& name, const ByteSource& source) -> Result<void> {
-        SKIFF_TRY(auto layer, annotate(disk.unpack(source, wanted.at(name), "", limits), name));
-        layers.push_back(std::move(layer));
-        return {};
-      });
-  if (!done) return done.error();
+  const auto read = [&](const std::string& name, const ByteSource& entry) -> Result<void> {
+    const auto& [diff_id, unpacks, keeps_copy] = wanted.at(name);
+    std::optional<LayerCopy> copy;
+    if (keeps_copy) copy.emplace(entry, disk.staging_path());
+    if (unpacks) {
+      const ByteSource source = [&] { return copy ? copy->read() : entry(); };
+      SKIFF_TRY(auto layer, annotate(disk.unpack(source, diff_id, "", limits), name));
+      layers.push_back(std::move(layer));
+    }
+    if (copy) note_lost_copy(copy->commit(disk.imported_path(diff_id)));
+    return {};
+  };
+  SKIFF_CHECK(archive.read_layers(names, read));
   return layers;
+}
+
+// `layers` are all of the archive's.
+Result<std::vector<NewLayer>> unpack_and_keep(ImageArchive& archive, const ImageDisk& disk,
+                                              WantedLayers layers, const UnpackLimits& limits) {
+  for (auto& [name, layer] : layers)
+    layer.keeps_copy = disk.keeps_imports() && (layer.unpacks || !disk.has_copy(layer.diff_id));
+  std::erase_if(layers,
+                [](const auto& one) { return !one.second.unpacks && !one.second.keeps_copy; });
+  SKIFF_TRY(auto unpacked, read_wanted(archive, disk, layers, limits));
+  for (const ArchivedImage& image : archive.images()) {
+    const std::string hex = sha256_hex(image.config);
+    if (disk.keeps_imports() && !disk.has_copy(hex))
+      note_lost_copy(files::write_private(disk.imported_path(hex), image.config));
+  }
+  return unpacked;
 }
 
 // An archive, with the seekable descriptor that it reads from.
@@ -106,17 +141,17 @@ void restore_from_archive(const std::string& path, const ImageDisk& disk,
   if (!file) return;
   auto archive = ImageArchive::open(file.get(), options.limits, options.architecture);
   if (!archive) return;
-  std::map<std::string, std::string> entries;
+  WantedLayers entries;
   for (const ArchivedImage& image : archive->images()) {
     const std::string hex = sha256_hex(image.config);
     if (wanted.contains(hex) && disk.write_blob(hex, image.config)) wanted.erase(hex);
     const auto& ids = image.parsed.diff_ids;
     for (std::size_t i = 0; i < std::min(ids.size(), image.layers.size()); ++i) {
-      if (wanted.contains(ids[i])) entries.emplace(image.layers[i], ids[i]);
+      if (wanted.contains(ids[i])) entries.emplace(image.layers[i], WantedLayer{ids[i]});
     }
   }
   if (entries.empty()) return;
-  const auto layers = unpack_missing(*archive, disk, entries, options.limits);
+  const auto layers = read_wanted(*archive, disk, entries, options.limits);
   if (!layers)
     return log::warn("runtime", "failed to read an archive",
                      {{"path", path}, {"error", layers.error()}});
@@ -161,13 +196,12 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   const auto lease = co_await lease_layers(all_layers);
   co_await verify_layers(all_layers, LayerCheck::content);
   co_await adopt_cached(all_layers, LayerCheck::content, std::nullopt);
-  std::map<std::string, std::string> wanted;  // entry name to diff id
-  for (std::size_t i = 0; i < all_layers.size(); ++i) {
-    if (is_missing(all_layers[i])) wanted.emplace(entry_names[i], all_layers[i]);
-  }
+  WantedLayers wanted;
+  for (std::size_t i = 0; i < all_layers.size(); ++i)
+    wanted.emplace(entry_names[i], WantedLayer{all_layers[i], is_missing(all_layers[i])});
   auto layers =
       co_await reader.run([archive = open, target = disk, wanted, limits = options.limits] {
-        return unpack_missing(*archive->archive, target, wanted, limits);
+        return unpack_and_keep(*archive->archive, target, wanted, limits);
       });
   if (!layers) co_return layers.error();
   for (const auto& l : *layers) record_unpacked(l);

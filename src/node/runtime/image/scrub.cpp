@@ -18,6 +18,8 @@ std::string display_name(const ImageRecord& image) {
   return image.digests.empty() ? image.id : *image.digests.begin();
 }
 
+}  // namespace
+
 std::vector<std::string> diff_ids_of(const ImageRecord& image) {
   std::vector<std::string> out;
   for (const std::string& id : image.layers) {
@@ -25,8 +27,6 @@ std::vector<std::string> diff_ids_of(const ImageRecord& image) {
   }
   return out;
 }
-
-}  // namespace
 
 bool ImageStore::State::is_scrubbed() const {
   return opened && options.report_damage && !disk.cache();
@@ -142,7 +142,7 @@ Task<bool> ImageStore::is_intact(std::string ref) {
 
 bool ImageStore::is_damaged() const noexcept { return state_->has_damage; }
 
-// From the compressed layers that are kept for peers, and from the archives.
+// From what pulls and imports have kept, and from the archives.
 Task<void> ImageStore::State::restore_locally(ImageRecord image) {
   const auto self = shared_from_this();
   const std::vector<std::string> diff_ids = diff_ids_of(image);
@@ -153,7 +153,7 @@ Task<void> ImageStore::State::restore_locally(ImageRecord image) {
   if (corrupt.contains(sha256_digest_hex(image.id))) wanted.insert(sha256_digest_hex(image.id));
   std::set<std::string> missing = wanted;
   const Result<void> done = co_await layer_threads().run([&]() -> Result<void> {
-    std::erase_if(missing, [&](const auto& id) { return disk.unpack_kept(id, options.limits); });
+    std::erase_if(missing, [&](const auto& id) { return disk.restore_kept(id, options.limits); });
     for (const std::string& name : files::list_or_empty(options.archives)) {
       if (missing.empty() || name.starts_with('.') || name.ends_with(".txt")) continue;
       restore_from_archive(options.archives + "/" + name, disk, options, missing);
@@ -183,7 +183,8 @@ Task<Result<void>> ImageStore::repair(std::string ref, Keyring keyring) {
   if (!state->index.images.contains(image.id) || !state->needs_repair(image))
     co_return Result<void>();
   co_await state->restore_locally(image);
-  std::string cause = "no archive in " + state->options.archives + " has an intact copy";
+  std::string cause =
+      "no intact copy is kept, and no archive in " + state->options.archives + " has one";
   for (const std::string& name : image.digests) {
     if (!state->needs_repair(image)) break;
     if (const auto pulled = co_await pull(name, keyring); !pulled) cause = pulled.error().message;

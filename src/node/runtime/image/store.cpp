@@ -304,10 +304,10 @@ Task<Result<void>> ImageStore::open() {
   state->disk = ImageDisk(state->options.root, state->options.confine_unpacking,
                           state->local_node.cache, state->local_node.cache_socket);
   SKIFF_CO_TRY(const UniqueFd cache_hold, co_await state->hold_cache());
-  auto read = [disk = state->disk, day_ago,
+  auto read = [disk = state->disk, day_ago, limits = state->options.limits,
                report = state->options.report_damage]() -> Result<LoadedStore> {
     LoadedStore found;
-    SKIFF_TRY(found.index, disk.open(report));
+    SKIFF_TRY(found.index, disk.open(report, limits));
     std::vector<std::string> layers, blobs;
     for (const auto& [id, size] : found.index.layers) layers.push_back(id);
     for (const auto& [id, record] : found.index.images) {
