@@ -12,6 +12,8 @@
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "volumes/layout.hpp"
+#include "volumes/lost_volumes.hpp"
+#include "volumes/volume_claims.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -76,6 +78,8 @@ DirectoryState restore_directory(const std::string& storage, corev1::PersistentV
     log::warn("kubelet", "failed to restore a local volume; its data is kept",
               {{"volume", volume.name()}, {"error", restored.error()}});
   }
+  if (const Result<void> recorded = record_volume_claim(storage, volume); !recorded)
+    log::warn("kubelet", "failed to record a volume's claim", {{"error", recorded.error()}});
   return {lacks_directory(volume, directory), failed, creates && restored};
 }
 
@@ -120,6 +124,7 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
 
 LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& options)
     : env_(env),
+      client_(client),
       informers_(env, client),
       volumes_(client, informers_.get(client::resources::kPersistentVolumes,
                                       volumes_on_node(options.node_name))),
@@ -279,6 +284,8 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
 }
 
 Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
+  if (is_unused_volume(*volume) && volume->annotations().contains(wellknown::local_path::kShared))
+    SKIFF_CO_CHECK(co_await take_lost_data(&client_, &storage_, &options_, volume));
   auto restore = [storage = storage_dir_of(options_, *volume), volume,
                   path = host_volume_path(options_, *volume)]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume, path);
@@ -320,6 +327,11 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
     SKIFF_CO_CHECK(
         co_await storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work)));
   }
+  auto forget = [storage = storage_dir_of(options_, *volume), name = std::string(volume->name())] {
+    return forget_volume_claim(storage, name);
+  };
+  SKIFF_CO_CHECK(
+      co_await storage_.run("forget " + volume->uid(), kVolumeCallTimeout, std::move(forget)));
   wake_expiry();
   client::Outcome outcome;
   SKIFF_CO_CHECK(co_await volumes_.remove_finalizer(volume, kFinalizer, &outcome));

@@ -68,6 +68,7 @@ class LocalVolumes final : public client::Reconciler {
   void wake_expiry();
 
   Env env_;
+  client::Client& client_;
   client::InformerFactory informers_;
   client::CachedResource<corev1::PersistentVolume> volumes_;
   const Options& options_;

@@ -20,8 +20,10 @@
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/local_volumes.hpp"
+#include "volumes/lost_volumes.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/shared_paths.hpp"
+#include "volumes/volume_claims.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -361,6 +363,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
     co_return unavailable(
         fmt::format("waiting for {} to create the directory of volume {}", owner, volume->name()));
   }
+  if (unused) SKIFF_CO_CHECK(co_await take_lost_data(&client_, &calls_, &options_, volume));
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
   std::optional<int> mode;
   if (!block && (unused || creates)) mode = provisioned ? 0777 : 0755;
@@ -372,6 +375,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
     if (own) SKIFF_CHECK(restore_volume(storage, *volume));
     if (!local && !provisioned) SKIFF_CHECK(ensure_host_path(volume->spec().host_path()));
     SKIFF_CHECK(ensure_path(path.str(), mode));
+    if (unused) SKIFF_CHECK(record_volume_claim(storage, *volume));
     if (local && is_mounted(path.str())) return Requirement::is_mount_point;
     return creates ? Requirement::none : Requirement::exists;
   };
