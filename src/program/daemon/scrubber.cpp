@@ -239,9 +239,15 @@ Task<void> Scrubber::finish() {
   for (Entry& entry : entries_) {
     if (!entry.file.checked_at_stop) continue;
     if (!entry.file.is_damaged()) {
+      const TimePoint deadline = env_.clock->now() + kLastCheckTimeout;
       const Result<void> checked = co_await with_timeout(
           *env_.clock, kLastCheckTimeout, entry.file.name, entry.file.check(CheckScope::current));
-      if (!checked) log::warn("scrubber", "failed to check a file", {{"error", checked.error()}});
+      if (!checked && env_.clock->now() >= deadline) {
+        log::info("scrubber", "leaving the rest of a check to the next start",
+                  {{"file", entry.file.name}});
+      } else if (!checked) {
+        log::warn("scrubber", "failed to check a file", {{"error", checked.error()}});
+      }
     }
     if (entry.file.is_damaged()) co_await repair(&entry);
   }

@@ -7,6 +7,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
+#include "skiff/program/daemon/scrubber.hpp"
 
 namespace skiff::daemon {
 namespace {
@@ -15,6 +16,7 @@ constexpr std::size_t kMaxQueuedIncidents = 100;
 constexpr std::size_t kMaxPublishedWarnings = 20;
 constexpr Duration kQuarantinePoll = 2s;
 constexpr Duration kCrashWarningPeriod = 1h;
+constexpr std::string_view kDiskAdvice = "; check the disk";  // ends the cause of an abort
 constexpr const char* kQuarantineAnnotation = "skiff.io/quarantine";
 
 std::optional<client::Ref> ref_of_subject(const Subject& subject) {
@@ -110,6 +112,11 @@ void Supervision::begin_run() {
       lacks_admission_object() ? Restriction::administrators_only : Restriction::none;
   const CrashLoopState& state = loop_.emplace(data_dir_, report, started_, least).state();
   load_injected_faults(&supervisor_);
+  if (report && report->cause.ends_with(kDiskAdvice)) {  // no bug
+    const std::string cause = report->cause.substr(0, report->cause.size() - kDiskAdvice.size());
+    report_repair(data_dir_, "a temporary file", "skiff " + cause + ", and restarted without it");
+    crash_report_.clear();
+  }
   if (!state.is_reduced()) return;
   supervisor_.pause([state](const Activity::View& work) { return state.skips(work); });
   for (const auto& [problem, advice] : crash_loop_warnings()) {
