@@ -38,15 +38,9 @@ class BackupFeature final : public Feature, public membership::StateCopies {
   Task<Result<bool>> replace_database(Env env, const daemon::NodeOptions* server,
                                       const membership::Encryption* encryption,
                                       std::string damage) override {
-    const RestoreRequest request = own_snapshots(*server);
-    if (membership::is_only_member(server->data_dir)) {
-      const Result<bool> repaired =
-          co_await repair_only_member(env, request, encryption->encryptor(), damage);
-      if (!repaired || *repaired) co_return repaired;
-    }
-    if (!settings_.auto_restore) co_return false;
-    SKIFF_CO_CHECK(co_await restore_newest_snapshot(env, request, encryption->encryptor(), damage));
-    co_return true;
+    return repair_database(
+        env, own_snapshots(*server), encryption->encryptor(), std::move(damage),
+        settings_.auto_restore ? AcceptedLoss::changes_since_snapshot : AcceptedLoss::nothing);
   }
 
   Task<std::optional<membership::LostState>> find_later_copy(Env env,

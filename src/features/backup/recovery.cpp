@@ -3,12 +3,12 @@
 #include <fmt/ranges.h>
 
 #include <filesystem>
+#include <set>
 
 #include "encrypted_snapshot.hpp"
 #include "later_snapshots.hpp"
 #include "lost_objects.hpp"
 #include "skiff/features/backup/staging_directory.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/terminal.hpp"
 #include "skiff/node/kubelet/seen_pods.hpp"
@@ -18,6 +18,7 @@
 #include "skiff/program/daemon/scrubber.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
+#include "skiff/program/membership/database_swap.hpp"
 #include "skiff/program/membership/membership.hpp"
 #include "skiff/program/membership/only_member.hpp"
 #include "skiff/storage/raft/salvage.hpp"
@@ -74,12 +75,20 @@ Result<store::Salvage> read_remains(const std::string& data_dir, const store::En
   return raft::salvage_member(entries, database, encryptor, snapshot);
 }
 
+bool is_event_or_lease(std::string_view key) {
+  static const std::vector<store::Range> ranges = membership::expendable_keys();
+  return std::ranges::any_of(ranges, [&](const store::Range& r) { return r.contains(key); });
+}
+
+bool has_every_object(const store::Salvage& found) {
+  return !found.incomplete && !found.state.empty() &&
+         (found.verified || (std::ranges::all_of(found.lost, is_event_or_lease) &&
+                             std::ranges::all_of(found.outdated, is_event_or_lease)));
+}
+
 store::SavedState to_saved_state(ClusterState state) {
-  const std::vector<store::Range> ranges = membership::expendable_keys();
-  for (store::Record& record : state.records) {
-    record.is_volatile = std::ranges::any_of(
-        ranges, [&](const store::Range& range) { return range.contains(record.item->key); });
-  }
+  for (store::Record& record : state.records)
+    record.is_volatile = is_event_or_lease(record.item->key);
   return {state.revision, std::move(state.records)};
 }
 
@@ -101,7 +110,7 @@ Result<store::Salvage> salvage_with_snapshots(const RestoreRequest& r, store::Sa
                                               const std::string& stage) {
   SKIFF_TRY(store::Salvage found, read_remains(r.data_dir, encryptor.get(), saved));
   for (const ListedSnapshot& listed : snapshots_after(r.path, 0)) {
-    if (std::ranges::all_of(found.lost, membership::is_expendable_key)) break;
+    if (found.verified || std::ranges::all_of(found.lost, membership::is_expendable_key)) break;
     if (listed.revision >= saved.revision) continue;
     Result<LoadedSnapshot> older = load_own_snapshot(listed.path, r, encryptor, stage);
     if (!older) log::warn("backup", "skipping a snapshot", {{"error", older.error()}});
@@ -147,6 +156,126 @@ Result<void> check_encrypted_snapshots(const RestoreRequest& r, const store::Sna
   return {};
 }
 
+// Names the first few.
+std::string list_first(std::vector<std::string> items, std::string_view separator) {
+  constexpr std::size_t kMaxNamed = 5;
+  const bool has_more = items.size() > kMaxNamed;
+  items.resize(std::min(items.size(), kMaxNamed));
+  if (has_more) items.emplace_back("...");
+  return fmt::format("{:.600}", fmt::join(items, separator));
+}
+
+std::vector<std::string> describe_losses(const store::Salvage& found) {
+  std::vector<std::string> lines;
+  const auto add = [&](const std::vector<std::string>& keys, std::string_view what) {
+    for (const std::string& key : keys) {
+      if (!membership::is_expendable_key(key))
+        lines.push_back(fmt::format("{}: {}", describe_key(key), what));
+    }
+  };
+  add(found.lost, "lost");
+  add(found.outdated, "an earlier copy; it may have been changed or deleted since");
+  if (found.incomplete)
+    lines.emplace_back("not all writes were found: other objects may be missing or outdated");
+  return lines;
+}
+
+// An earlier version of a Lease would bring back its former holder. Returns their descriptions.
+std::vector<std::string> drop_damaged_events_and_leases(store::Salvage& found) {
+  std::set<std::string> keys;
+  for (const std::vector<std::string>* list : {&found.lost, &found.outdated})
+    std::ranges::copy_if(*list, std::inserter(keys, keys.end()), is_event_or_lease);
+  std::erase_if(found.state, [&](const store::Record& r) { return keys.contains(r.item->key); });
+  std::vector<std::string> names;
+  std::ranges::transform(keys, std::back_inserter(names), describe_key);
+  return names;
+}
+
+// The new database, and what the user must know about it.
+struct Replacement {
+  ClusterState state;
+  std::optional<store::SnapshotInfo> snapshot;  // the newest that was used
+  bool is_lossless = false;
+  bool is_snapshot = false;          // nothing newer was found
+  std::vector<std::string> losses;   // lines for the user
+  std::vector<std::string> dropped;  // the Events and Leases that a lossless one is known to lack
+};
+
+Replacement plan_replacement(const RestoreRequest& r, store::Salvage found,
+                             std::optional<store::SnapshotInfo> snapshot, WallTime now) {
+  Replacement out{.snapshot = std::move(snapshot)};
+  const auto is_saved = [&](const store::Record& record) {
+    return out.snapshot && record.item->modified <= out.snapshot->revision;
+  };
+  out.losses = note_later_writes(r, found);
+  out.is_lossless = has_every_object(found);
+  out.is_snapshot = out.snapshot && found.incomplete && std::ranges::all_of(found.state, is_saved);
+  if (out.is_lossless) out.dropped = drop_damaged_events_and_leases(found);
+  if (found.state.empty()) return out;
+  out.state = {store::revision_after_fork(found.revision, now), std::move(found.state)};
+  if (out.is_snapshot) {
+    out.losses.push_back(
+        fmt::format("nothing is newer than the snapshot: all changes since {} are lost",
+                    format_time(out.snapshot->time)));
+  }
+  if (!out.is_lossless) {
+    std::ranges::move(describe_losses(found), std::back_inserter(out.losses));
+    std::ranges::move(protect_dependents(out.state), std::back_inserter(out.losses));
+  }
+  // Also if nothing seems lost: the fork hides from the agents that the files were an older copy.
+  announce_restore(out.state);
+  return out;
+}
+
+// Has no records if nothing is readable. Blocks.
+Result<Replacement> plan_salvage(const RestoreRequest& r, Result<LoadedSnapshot> snapshot,
+                                 const store::EncryptorPtr& encryptor, const std::string& stage,
+                                 WallTime now) {
+  if (!snapshot && snapshot.error().code != Code::not_found) return snapshot.error();
+  store::SavedState saved;
+  if (snapshot) saved = to_saved_state(std::move(snapshot->state));
+  SKIFF_TRY(store::Salvage found, salvage_with_snapshots(r, std::move(saved), encryptor, stage));
+  return plan_replacement(r, std::move(found),
+                          snapshot ? std::optional(snapshot->info) : std::nullopt, now);
+}
+
+// A salvage has the snapshot's version of each key or a later one, so the snapshot alone is better
+// only if the damaged files cannot be opened at all. Blocks.
+Result<Replacement> plan_repair(const RestoreRequest& r, const store::EncryptorPtr& encryptor,
+                                const std::string& stage, WallTime now) {
+  if (Result<store::Salvage> found = read_remains(r.data_dir, encryptor.get(), {})) {
+    Replacement alone = plan_replacement(r, std::move(*found), std::nullopt, now);
+    if (alone.is_lossless) return alone;
+  } else if (found.error().code == Code::conflict) {
+    return found.error();  // it is not the only member
+  } else {
+    log::warn("backup", "failed to read the damaged files", {{"error", found.error()}});
+    SKIFF_TRY(LoadedSnapshot snapshot, load_newest_snapshot(r, encryptor, stage));
+    return plan_replacement(r,
+                            {.revision = snapshot.info.revision,
+                             .state = std::move(snapshot.state.records),
+                             .incomplete = true},
+                            snapshot.info, now);
+  }
+  return plan_salvage(r, load_newest_snapshot(r, encryptor, stage), encryptor, stage, now);
+}
+
+std::string describe_repair(const Replacement& plan, const std::string& data_dir) {
+  if (plan.is_snapshot) {
+    return fmt::format("went back to the snapshot {}, so all changes since {} are lost",
+                       plan.snapshot->path, format_time(plan.snapshot->time));
+  }
+  std::string text = "rewrote it from its intact records";
+  if (membership::is_only_member(data_dir)) text += " and the Raft log";
+  if (plan.snapshot) text += " and the snapshot " + plan.snapshot->path;
+  if (!plan.is_lossless)
+    return fmt::format("{}, with losses ({})", text, list_first(plan.losses, "; "));
+  text += ", and has all objects, without their change history";
+  if (plan.dropped.empty()) return text;
+  return fmt::format("{} and {} of its Events and Leases ({})", text, plan.dropped.size(),
+                     list_first(plan.dropped, ", "));
+}
+
 // `report` gets the directory of the damaged files, before the new database can be served.
 Task<Result<void>> replace_database(Env env, std::string data_dir, std::string stage,
                                     ClusterState state, store::EncryptorPtr encryptor,
@@ -155,66 +284,9 @@ Task<Result<void>> replace_database(Env env, std::string data_dir, std::string s
   sqlite.path = stage + "/state.db";
   sqlite.encryptor = std::move(encryptor);
   SKIFF_CO_CHECK(co_await build_database(env, sqlite, std::move(state.records), state.revision));
-  SKIFF_CO_TRY(const std::string kept_in, daemon::archive_damaged_database(data_dir));
+  SKIFF_CO_TRY(const std::string kept_in, daemon::make_damaged_directory(data_dir));
   report(kept_in);
-  if (!membership::is_only_member(data_dir)) co_return install_database(sqlite.path, data_dir);
-  // No start may find the new database with the old log, or take a missing one for a new cluster.
-  SKIFF_CO_CHECK(membership::archive_raft_log(data_dir, kept_in));
-  SKIFF_CO_CHECK(install_database(sqlite.path, data_dir));
-  co_return daemon::forget_datastore(data_dir);
-}
-
-void omit_expendable(std::vector<std::string>& keys) {
-  std::erase_if(keys, membership::is_expendable_key);
-}
-
-// Names the first few.
-std::string describe_keys(std::vector<std::string> keys) {
-  constexpr std::size_t kMaxNamed = 5;
-  const std::size_t count = keys.size();
-  keys.resize(std::min(count, kMaxNamed));
-  for (std::string& key : keys) key = describe_key(key);
-  return fmt::format("{:.300}{}", join(keys, ", "), count > kMaxNamed ? ", ..." : "");
-}
-
-// What the damaged files still have, without the values.
-struct RemainingKeys {
-  store::Revision revision = 0;
-  std::vector<std::string> lost;
-  std::vector<std::pair<std::string, store::Revision>> versions;
-};
-
-RemainingKeys read_remaining_keys(const std::string& data_dir) {
-  const store::KeepEncrypted keys_only;
-  Result<store::Salvage> found = read_remains(data_dir, &keys_only, {});
-  if (!found) return {};
-  RemainingKeys out{found->revision, std::move(found->lost), {}};
-  for (const store::Record& record : found->state)
-    out.versions.emplace_back(record.item->key, record.item->modified);
-  return out;
-}
-
-std::string describe_lost_writes(const RemainingKeys& found, store::Revision snapshot) {
-  std::vector<std::string> keys = found.lost;
-  for (const auto& [key, revision] : found.versions) {
-    if (revision > snapshot) keys.push_back(key);
-  }
-  omit_expendable(keys);
-  if (keys.empty()) return "";
-  return fmt::format(", including those to {} objects ({})", keys.size(), describe_keys(keys));
-}
-
-std::vector<std::string> describe_losses(store::Salvage& found) {
-  omit_expendable(found.lost);
-  omit_expendable(found.outdated);
-  std::vector<std::string> lines;
-  for (const std::string& key : found.lost) lines.push_back(describe_key(key) + ": lost");
-  for (const std::string& key : found.outdated)
-    lines.push_back(describe_key(key) +
-                    ": an earlier copy; it may have been changed or deleted since");
-  if (found.incomplete)
-    lines.emplace_back("not all writes were found: other objects may be missing or outdated");
-  return lines;
+  co_return membership::swap_database(data_dir, sqlite.path);
 }
 
 }  // namespace
@@ -227,113 +299,67 @@ Task<Result<void>> salvage_data_directory(Env env, RestoreRequest r) {
   if (is_member && !membership::is_only_member(r.data_dir)) co_return has_peers;
   SKIFF_CO_CHECK(annotate(membership::read_permanent_id(r.data_dir + "/pki"),
                           "failed to find a server in " + r.data_dir));
+  SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, r.data_dir));
+  SKIFF_CO_CHECK(membership::finish_database_swap(r.data_dir));
   if (!cmdutil::path_exists(r.data_dir + "/state.db") &&
       daemon::NodeRecord::read(r.data_dir).datastore.empty())
     co_return bad_request(r.data_dir + " has no database to salvage");
-  SKIFF_CO_TRY(const UniqueFd lock, co_await daemon::lock_data_dir(env.clock, r.data_dir));
   SKIFF_CO_TRY(const bool is_alone, membership::confirm_only_member(r.data_dir));
   if (is_member && !is_alone) co_return has_peers;
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, r.encryption()));
+  const store::EncryptorPtr encryptor = encryption->encryptor();
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
   const bool named = !r.path.empty();
   if (!named) r.path = SnapshotSettings().directory_for(r.data_dir);
-  Result<LoadedSnapshot> snapshot = load_newest_snapshot(r, encryption->encryptor(), stage.path());
-  if (!snapshot && (named || snapshot.error().code != Code::not_found)) co_return snapshot.error();
-  store::SavedState saved;
-  if (snapshot) saved = to_saved_state(std::move(snapshot->state));
-  SKIFF_CO_TRY(store::Salvage found,
-               salvage_with_snapshots(r, std::move(saved), encryption->encryptor(), stage.path()));
-  const bool ends_at_snapshot = snapshot && found.revision == snapshot->info.revision;
-  std::vector<std::string> lines = note_later_writes(r, found);
-  if (found.state.empty() || !found.is_lossless())
-    SKIFF_CO_CHECK(check_encrypted_snapshots(r, snapshot ? &snapshot->info : nullptr));
-  if (found.state.empty()) co_return invalid("nothing is readable in " + r.data_dir + "/state.db");
-  if (ends_at_snapshot && found.incomplete) {
-    lines.push_back(fmt::format("nothing is newer than the snapshot: all changes since {} are lost",
-                                format_time(snapshot->info.time)));
-  }
-  ClusterState state{store::revision_after_fork(found.revision, env.clock->wall()),
-                     std::move(found.state)};
-  const bool lossless = found.is_lossless();
-  std::ranges::move(describe_losses(found), std::back_inserter(lines));
-  if (!lossless) std::ranges::move(protect_dependents(state), std::back_inserter(lines));
-  // Also if nothing seems lost: the fork hides from the agents that the files were an older copy.
-  announce_restore(state);
+  Result<LoadedSnapshot> snapshot = load_newest_snapshot(r, encryptor, stage.path());
+  if (!snapshot && named) co_return snapshot.error();
+  SKIFF_CO_TRY(Replacement plan,
+               plan_salvage(r, std::move(snapshot), encryptor, stage.path(), env.clock->wall()));
+  if (!plan.is_lossless)
+    SKIFF_CO_CHECK(check_encrypted_snapshots(r, plan.snapshot ? &*plan.snapshot : nullptr));
+  if (plan.state.records.empty())
+    co_return invalid("nothing is readable in " + r.data_dir + "/state.db");
   // A second salvage could not repeat the list, so nothing changes until it is delivered.
-  for (const std::string& line : lines) print_out("{}\n", line);
+  for (const std::string& line : plan.losses) print_out("{}\n", line);
   SKIFF_CO_CHECK(annotate(flush_output(), "the database is unchanged"));
-  std::string summary =
-      fmt::format("salvaged {} keys, {}{}; the change history starts anew", state.records.size(),
-                  snapshot ? "with the help of " + snapshot->info.path : "without a snapshot",
-                  lines.empty() ? "; no object is lost" : "");
+  std::string summary = fmt::format(
+      "salvaged {} keys, {}{}; the change history starts anew", plan.state.records.size(),
+      plan.snapshot ? "with the help of " + plan.snapshot->path : "without a snapshot",
+      plan.losses.empty() ? "; no object is lost" : "");
   const auto report = [&](const std::string& kept_in) {
     summary += "; the replaced files are kept in " + kept_in;
     daemon::report_repair(r.data_dir, "state.db", "skiff snapshot salvage has " + summary);
   };
-  SKIFF_CO_CHECK(co_await replace_database(env, r.data_dir, stage.path(), std::move(state),
-                                           encryption->encryptor(), report));
+  SKIFF_CO_CHECK(co_await replace_database(env, r.data_dir, stage.path(), std::move(plan.state),
+                                           encryptor, report));
   print_out("{}\nstart the server to use it\n", summary);
   co_return Result<void>();
 }
 
-Task<Result<bool>> repair_only_member(Env env, RestoreRequest request,
-                                      store::EncryptorPtr encryptor, std::string damage) {
-  const std::string& data_dir = request.data_dir;
-  SKIFF_CO_TRY(store::Salvage found, read_remains(data_dir, encryptor.get(), {}));
-  if (!note_later_writes(request, found).empty()) co_return false;
-  std::vector<std::string> dropped = found.lost;
-  std::ranges::copy(found.outdated, std::back_inserter(dropped));
-  std::ranges::sort(dropped);
-  const auto is_needed = [ranges = membership::expendable_keys()](const std::string& key) {
-    return std::ranges::none_of(ranges, [&](const store::Range& r) { return r.contains(key); });
-  };
-  if (found.incomplete || found.state.empty() || std::ranges::any_of(dropped, is_needed))
-    co_return false;
-  std::erase_if(found.state, [&](const store::Record& record) {
-    return std::ranges::binary_search(dropped, record.item->key);
-  });
-  std::string lost = "its change history";
-  if (!dropped.empty()) {
-    lost += fmt::format(" and {} of its Events and Leases ({})", dropped.size(),
-                        describe_keys(dropped));
-  }
-  const auto report = [&](const std::string& kept_in) {
-    daemon::report_repair(data_dir, "state.db",
-                          fmt::format("{}; skiff rewrote it from its intact records and the Raft "
-                                      "log, without {}, and kept the damaged files in {}",
-                                      damage, lost, kept_in));
-  };
-  StagingDirectory stage(data_dir);
-  SKIFF_CO_CHECK(stage.make());
-  ClusterState state{store::revision_after_fork(found.revision, env.clock->wall()),
-                     std::move(found.state)};
-  announce_restore(state);
-  SKIFF_CO_CHECK(
-      co_await replace_database(env, data_dir, stage.path(), std::move(state), encryptor, report));
-  co_return true;
-}
-
-Task<Result<void>> restore_newest_snapshot(Env env, RestoreRequest r, store::EncryptorPtr encryptor,
-                                           std::string damage) {
+Task<Result<bool>> repair_database(Env env, RestoreRequest r, store::EncryptorPtr encryptor,
+                                   std::string damage, AcceptedLoss accepted) {
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
-  const RemainingKeys found = read_remaining_keys(r.data_dir);  // first: two states may not fit
-  SKIFF_CO_TRY(LoadedSnapshot snapshot, load_newest_snapshot(r, encryptor, stage.path()));
-  const std::string lost = describe_lost_writes(found, snapshot.info.revision);
-  const store::Revision known = std::max(snapshot.info.revision, found.revision);
-  snapshot.state.revision = store::revision_after_fork(known, env.clock->wall());
-  announce_restore(snapshot.state);
-  const auto report = [&](const std::string& kept_in) {
-    daemon::report_repair(
-        r.data_dir, "state.db",
-        fmt::format(
-            "{}; skiff went back to the snapshot {}, so all changes since {} are lost{}; it "
-            "kept the damaged files in {}",
-            damage, snapshot.info.path, format_time(snapshot.info.time), lost, kept_in));
+  const auto find_plan = [&, now = env.clock->wall()] {
+    return plan_repair(r, encryptor, stage.path(), now);
   };
-  co_return co_await replace_database(env, r.data_dir, stage.path(), std::move(snapshot.state),
-                                      encryptor, report);
+  SKIFF_CO_TRY(Replacement plan, co_await env.blocking->run(find_plan));
+  if (!plan.is_lossless) {
+    if (accepted == AcceptedLoss::nothing) co_return false;
+    if (!plan.snapshot)
+      co_return Error{Code::not_found, "there is no usable snapshot in " + r.path};
+  }
+  const auto report = [&](const std::string& kept_in) {
+    for (const std::string& line : plan.losses)
+      log::warn("backup", "the repair of the database has lost data", {{"loss", line}});
+    daemon::report_repair(r.data_dir, "state.db",
+                          fmt::format("{}; skiff {}; it kept the damaged files in {}", damage,
+                                      describe_repair(plan, r.data_dir), kept_in));
+  };
+  SKIFF_CO_CHECK(co_await replace_database(env, r.data_dir, stage.path(), std::move(plan.state),
+                                           encryptor, report));
+  co_return true;
 }
 
 }  // namespace skiff::backup

@@ -1,6 +1,6 @@
 // Replaces the damaged database of a single server or of the only Raft member, with the keys that
 // its data directory has. A member then begins a new Raft log. The damaged files are kept in
-// DATA_DIR/damaged. All functions block the event loop.
+// DATA_DIR/damaged.
 #pragma once
 
 #include "restore.hpp"
@@ -11,15 +11,13 @@ namespace skiff::backup {
 // in for lost records; "": DATA_DIR/snapshots, if there is one. Prints what is lost.
 Task<Result<void>> salvage_data_directory(Env env, RestoreRequest request);
 
-// Salvages the only Raft member, and reports that as a repair of `damage`, if that loses nothing
-// but Events, Leases and history, and no snapshot in `request.path` is newer. Returns whether it
-// did. The caller has locked the data directory.
-Task<Result<bool>> repair_only_member(Env env, RestoreRequest request,
-                                      store::EncryptorPtr encryptor, std::string damage);
+// What the operator has agreed to lose, apart from Events, Leases and the change history.
+enum class AcceptedLoss : std::uint8_t { nothing, changes_since_snapshot };
 
-// Goes back to the newest intact snapshot in `request.path`, and reports that as a repair of
-// `damage`. The caller has locked the data directory.
-Task<Result<void>> restore_newest_snapshot(Env env, RestoreRequest request,
-                                           store::EncryptorPtr encryptor, std::string damage);
+// Salvages the database with the help of the snapshots in `request.path`, if that loses no more
+// than is accepted, and reports that as a repair of `damage`. Returns whether it did. The caller
+// has locked the data directory.
+Task<Result<bool>> repair_database(Env env, RestoreRequest request, store::EncryptorPtr encryptor,
+                                   std::string damage, AcceptedLoss accepted);
 
 }  // namespace skiff::backup

@@ -27,8 +27,8 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
         "(default: 12h; 0 with etcd and in a local cluster)",
         daemon::empty_means(settings.interval, cmdutil::parse_duration));
   f.add("snapshot-auto-restore", &settings.auto_restore, "",
-        "if a single server cannot repair its database, go back to the newest intact snapshot in "
-        "--snapshot-dir, and lose the changes since");
+        "if a single server cannot repair its database without loss, keep what is readable, and "
+        "take the rest from the newest intact snapshot in --snapshot-dir");
   f.add("snapshot-retention", &settings.retention, "N",
         "number of automatic snapshots to keep (default {})", cmdutil::AtLeast<std::int64_t>{1});
   f.add("snapshot-dir", &settings.directory, "DIR",

@@ -73,6 +73,7 @@ constexpr std::string_view kDataEntries[] = {
     "state.db-forked",
     "state.db-journal",
     "state.db-mark",
+    "state.db-next",
     "state.db-restored",
     "state.db-shm",
     "state.db-wal",

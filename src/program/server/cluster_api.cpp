@@ -81,6 +81,15 @@ Task<void> check_peers(Env env, std::string own_name, const membership::Identity
   }
 }
 
+api::Value encode_cluster_keys(const membership::Identity& identity,
+                               const membership::Encryption& encryption) {
+  const membership::ClusterPki& cluster = *identity.cluster_pki;
+  return api::encode_record(
+      membership::JoinResponse{cluster.contents.at("ca.crt"), cluster.contents.at("ca.key"),
+                               identity.service_account_key_pem, encryption.generated_keys(),
+                               membership::export_trust_files(cluster)});
+}
+
 Error unknown_path() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
@@ -133,6 +142,10 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
     SKIFF_CO_CHECK(raft::check_peer(*request, raft::kPeerOrganization, env_.clock->wall()));
     SKIFF_CO_TRY(const std::string key, key_rotation_.next_root_key());
     co_return api::encode_record(membership::NextRootKey{key});
+  }
+  if (path == membership::kMemberKeysPath && method == http::Method::get) {
+    SKIFF_CO_CHECK(co_await membership::check_member(env_, request, &identity_, &membership_));
+    co_return encode_cluster_keys(identity_, encryption_);
   }
   co_return unknown_path();
 }
@@ -195,13 +208,8 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
   SKIFF_CO_CHECK(co_await membership_.admit(record));
-  const membership::ClusterPki& cluster = *identity_.cluster_pki;
-  const pki::KeyPair ca{cluster.contents.at("ca.crt"), cluster.contents.at("ca.key")};
-  const api::Value trust = membership::export_trust_files(cluster);
   log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
-  co_return api::encode_record(membership::JoinResponse{ca.certificate_pem, ca.key_pem,
-                                                        identity_.service_account_key_pem,
-                                                        encryption_.generated_keys(), trust});
+  co_return encode_cluster_keys(identity_, encryption_);
 }
 
 // Renews an expired node certificate. The request must be signed with that certificate's key, and

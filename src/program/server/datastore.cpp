@@ -10,6 +10,8 @@
 #include "skiff/lib/base/supervisor.hpp"
 #include "skiff/lib/pki/encryption.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
+#include "skiff/program/membership/database_swap.hpp"
+#include "skiff/program/membership/member_files.hpp"
 #include "skiff/program/membership/only_member.hpp"
 #include "skiff/storage/raft/http_network.hpp"
 #include "skiff/storage/store/format.hpp"
@@ -74,7 +76,11 @@ Result<void> Datastore::read_own_keys() {
 
 Task<Result<void>> Datastore::open(daemon::ExitStack* exits) {
   Result<void> opened;
-  if (has_database()) opened = membership::check_state_is_present(node_);
+  if (has_database()) {
+    SKIFF_CO_CHECK(membership::finish_database_swap(node_.data_dir));
+    co_await membership::recover_member_files(env_, &node_, &options_);
+    opened = membership::check_state_is_present(node_);
+  }
   if (!opened && opened.error().reason != store::kDamagedDatabase) co_return opened;
   membership = membership::make_membership(critical_component_env(env_, "store"), node_, options_);
   exits->defer_task("connections to other servers", [this] { return membership->stop(); });

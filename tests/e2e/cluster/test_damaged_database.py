@@ -1,6 +1,7 @@
 """A single server repairs its database, and says so. What it cannot repair costs no other data."""
 import json
 import os
+import pathlib
 import re
 import shutil
 import time
@@ -9,9 +10,11 @@ import pytest
 
 from clusters import FEW_ELECTIONS, MAPS, Cluster, join_at, new_token, status_of, wait_for_status
 from common import run, wait_for
+from disk_faults import BLOCK, overwrite
 from manifests import BUSYBOX, busybox_pod, manifest
 from node_state import reset_as_by_reboot
 from nodes import Server
+from paging import create_large_secret, wait_until_paged_out
 from pods import claim_and_pod
 
 SUSPECT = "the disk that holds .* may be failing"
@@ -115,6 +118,19 @@ def test_a_stop_repairs_what_the_scrubber_has_not_seen(server):
     check_reported(server, "from memory")
 
 
+@pytest.mark.full
+def test_damage_to_the_page_file_is_blamed_on_the_disk(server):
+    data = create_large_secret(server.start().api, "large")
+    wait_until_paged_out(server.api)
+    for descriptor in pathlib.Path(f"/proc/{server.process.pid}/fd").iterdir():
+        if re.fullmatch(f"{server.data}/.* .deleted.", os.path.realpath(descriptor)):
+            overwrite(descriptor, 1000, bytes(100))
+    server.api.attempt("GET", server.api.path("secret", "large"))
+    server.process.wait()
+    assert "as a bug" not in wait_for_status(server.start(), "failed to read the page file", SUSPECT)
+    assert server.api.get("secret", "large")["data"] == data
+
+
 def take_snapshot(server):
     assert server.api.attempt("POST", "/skiff/v1/snapshots").status == 200
     return sorted(server.data.glob("snapshots/*.snapshot"))[-1]
@@ -146,17 +162,55 @@ def test_snapshots_are_taken_by_default_and_only_after_changes(server, flags):
     wait_for_status(server, "repaired snapshots .*is truncated.*took the new snapshot")
 
 
-@pytest.mark.parametrize("fault", ["a record", "the file"])
-def test_going_back_to_the_newest_intact_snapshot(server, fault):
+@pytest.mark.parametrize("flags", [[], pytest.param(["--snapshot-auto-restore"], marks=pytest.mark.full)], ids=repr)
+@pytest.mark.parametrize("fault", ["a record", "a page"])
+def test_a_start_takes_an_unchanged_object_from_a_snapshot(server, fault, flags):
+    snapshot = take_snapshot(server.start())
+    server.api.create(*(manifest("ConfigMap", f"later-{i}", data={"a": "x" * 3000}) for i in range(3)))
+    server.api.delete("secret", "kept")
+    server.stop()
+    if fault == "a record":
+        damage(server, b"MAP-TEXT")
+    else:
+        for match in re.finditer(b"/core/namespaces/default", (server.data / "state.db").read_bytes()):
+            overwrite(server.data / "state.db", match.start() // BLOCK * BLOCK, bytes(BLOCK))
+    check_reported(server.start(*flags), f"the snapshot {snapshot}, and has all objects")
+    assert "MAP-TEXT" * 2 in server.api.get("configmap", "kept")["data"]["a"]
+    assert server.api.get("configmap", "later-2") and not server.api.find("secret", "kept")
+
+
+@pytest.mark.parametrize("moved", [False, True], ids=["before", "after"])
+def test_a_start_resolves_an_interrupted_repair(server, moved):
+    """The new database takes effect when the old one has been moved away."""
+    shutil.copy(server.data / "state.db", server.data / "state.db-next")
+    server.start().api.create(manifest("ConfigMap", "later"))
+    assert not (server.data / "state.db-next").exists()
+    server.stop()
+    if moved:
+        (server.data / "state.db").rename(server.data / "state.db-next")
+    assert server.start().api.get("configmap", "later")
+
+
+def test_auto_restore_goes_back_only_for_what_is_damaged(server):
+    take_snapshot(server.start())
+    server.api.create(manifest("ConfigMap", "later"), manifest("ConfigMap", "lost", data={"a": "LOST-TEXT"}))
+    server.stop()
+    damage(server, b"LOST-TEXT")
+    server.refused()
+    check_reported(server.start("--snapshot-auto-restore"), "with losses .configmaps default/lost: lost")
+    check_intact(server)
+    assert server.api.get("configmap", "later")
+
+
+def test_going_back_to_the_newest_intact_snapshot(server):
     good = take_snapshot(server.start())
     server.api.create(manifest("ConfigMap", "later"))
     os.truncate(take_snapshot(server), 5000)
     server.stop()
-    damage(server, b"MAP-TEXT") if fault == "a record" else (server.data / "state.db").write_bytes(b"")
+    (server.data / "state.db").write_bytes(b"")
     server.refused()
     server.start("--snapshot-auto-restore")
-    named = ".*configmaps default/later" if fault == "a record" else ""
-    check_reported(server, f"went back to the snapshot {good}, so all changes since .* are lost{named}")
+    check_reported(server, f"went back to the snapshot {good}, so all changes since .* are lost")
     check_intact(server)
     assert not server.api.find("configmap", "later")
 
@@ -300,9 +354,8 @@ def test_the_only_member_does_not_take_an_older_database_for_intact(server):
     server.stop()
     (server.data / "state.db").write_bytes(older)
     (server.data / "state.db-mark").unlink(missing_ok=True)
-    assert "older than the Raft log" in server.refused()
-    assert "no object is lost" in server.skiff("snapshot", "salvage").stdout  # the snapshot reaches the log
-    server.start().api.delete("configmap", "later")
+    wait_for_status(server.start(), "older than the Raft log.* has all objects")  # the snapshot reaches the log
+    server.api.delete("configmap", "later")
     server.stop()
     server.skiff("snapshot", "restore", snapshot)
     assert server.start().api.get("configmap", "later")
@@ -326,7 +379,7 @@ def test_a_cluster_that_has_shrunk_to_one_member_is_salvaged_and_grows_again():
     cluster.wait_for_voters(2)
     b.skiff("server", "remove", "a")
     wait_for("the only member", lambda: "onlyMember" in (b.data / "server.json").read_text())
-    b.stop()
+    b.kill()
     shutil.rmtree(b.data / "raft")
     assert re.search("raft is missing, and no other server has .* skiff snapshot salvage", b.refused())
     assert "may be missing" in b.skiff("snapshot", "salvage").stdout

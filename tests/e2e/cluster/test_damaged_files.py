@@ -16,6 +16,7 @@ from cluster_load import History
 from clusters import FEW_ELECTIONS, MAPS, Cluster, create_eventually, http_status, local_status, named, wait_for_kubelet
 from clusters import BRIDGE_IP, join_at, wait_for_status
 from common import ROOT, metric_value, text_of, wait_for
+from disk_faults import overwrite
 from images import Registry, busybox_rootfs, digest, entry, layer, link, preload
 from manifests import busybox_pod, manifest
 from nodes import Server
@@ -53,15 +54,6 @@ def files_by_row(node):
             found.setdefault(row_of(name, rows), []).append(name)
     assert None not in found, f"add {found[None]} to docs/reference/data-directory.md, and to the scrubber"
     return {row: sorted(names) for row, names in found.items()}
-
-
-def overwrite(path, offset, data):
-    """As a disk does it: the times stay."""
-    before = path.stat()
-    with open(path, "r+b") as file:
-        file.seek(offset)
-        file.write(data)
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
 def offsets(data, rng, marker, length):

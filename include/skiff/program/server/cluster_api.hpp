@@ -20,6 +20,7 @@
 
 #include "skiff/lib/base/isolated_calls.hpp"
 #include "skiff/program/membership/key_rotation.hpp"
+#include "skiff/program/membership/member_files.hpp"
 #include "skiff/program/membership/membership.hpp"
 
 namespace skiff::server {
@@ -27,9 +28,9 @@ namespace skiff::server {
 class ClusterApi final : public http::Handler {
  public:
   // Path prefixes for clients without API credentials; the handlers verify the request.
-  static constexpr std::string_view kBootstrapPaths[] = {"/skiff/v1/ca", "/skiff/v1/join",
-                                                         "/skiff/v1/node-certificate",
-                                                         membership::KeyRotation::kNextRootKeyPath};
+  static constexpr std::string_view kBootstrapPaths[] = {
+      "/skiff/v1/ca", "/skiff/v1/join", "/skiff/v1/node-certificate",
+      membership::KeyRotation::kNextRootKeyPath, membership::kMemberKeysPath};
   // Path prefixes that must only be reachable through ApiServer::mount().
   static constexpr std::string_view kAuthorizedPaths[] = {
       "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/upgrade", "/skiff/v1/encryption"};
