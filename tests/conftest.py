@@ -26,7 +26,10 @@ def pytest_addoption(parser):
     parser.addoption("--reverse", action="store_true", help="run each module backwards, to find dependent tests")
     parser.addoption("--raft", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with Raft")
     parser.addoption("--etcd", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with etcd")
-    parser.addoption("--damage-seed", type=int, default=0, metavar="N", help="e2e.damaged_files: other random faults")
+    parser.addoption("--damage-seed", type=int, default=0, metavar="N", help="other random faults of files")
+    parser.addoption("--faults", type=int, default=0, metavar="N", help="e2e.fault_sweeps: N faults of stopped servers")
+    parser.addoption("--boots", type=int, default=0, metavar="N", help="e2e.fault_sweeps: N boots after power cuts")
+    parser.addoption("--old-binary", type=os.path.abspath, metavar="FILE", help="e2e.fault_sweeps: an earlier release")
     parser.addoption("--every-fsync", action="store_true", help="e2e.first_start_power_cuts: cut at each fsync")
 
 

@@ -39,6 +39,14 @@ def stop_writing(disk):
         trigger.write("test")
 
 
+def mount_copy(disk):
+    """Like mount_again(), for a disk that the mount namespace of some process may still hold."""
+    unmount(disk)
+    run("cp", "--sparse=always", f"{disk}.img", f"{disk}.copy")
+    os.rename(f"{disk}.copy", f"{disk}.img")
+    run("mount", "-o", "loop", f"{disk}.img", disk)
+
+
 def mount_again(disk):
     unmount(disk)
     run("mount", "-o", "loop", f"{disk}.img", disk)
