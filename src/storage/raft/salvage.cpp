@@ -15,7 +15,8 @@ struct LoggedWrites {
   std::map<std::string, store::Record> newest;  // by key
   std::optional<store::Revision> after;  // the revision at which they begin, if that is known
   store::Revision last = 0;
-  bool complete = true;
+  bool complete = true;       // no later write is missing
+  bool is_contiguous = true;  // all entries were decoded, and their revisions ascend
 };
 
 Result<StoredLog> read_remaining_entries(const EntriesOptions& options) {
@@ -27,49 +28,50 @@ Result<StoredLog> read_remaining_entries(const EntriesOptions& options) {
 }
 
 // The only member has committed all of its entries, or will do so at its next start.
-Result<LoggedWrites> decode_writes(const Entries::Loaded& loaded,
-                                   const store::Encryptor* encryptor) {
-  LoggedWrites out;
-  if (loaded.snapshot.revision != 0) out.after = loaded.snapshot.revision;
-  out.last = loaded.snapshot.revision;
-  out.complete = !loaded.state.doubt || loaded.state.doubt->stored <= last_position(loaded);
-  for (const Entry& entry : loaded.entries) {
+Result<void> add_writes(const auto& entries, const store::Encryptor* encryptor, LoggedWrites& out) {
+  store::Revision previous = 0;
+  for (const Entry& entry : entries) {
     if (entry.kind != Entry::Kind::records) continue;
     Result<std::vector<store::Record>> records = decode_records(*entry.data, encryptor);
     if (!records) {
       const Error& error = records.error();
       if (error.code == Code::method_not_allowed || error.reason == store::kUnreadableKeys)
         return error;
-      out.complete = false;
+      out.complete = out.is_contiguous = false;
       continue;
     }
     for (const store::Record& record : *records) {
-      if (!out.after || record.item->modified <= *out.after) out.after = record.item->modified - 1;
-      out.last = std::max(out.last, record.item->modified);
+      const store::Revision revision = record.item->modified;
+      if (revision <= std::exchange(previous, revision)) out.is_contiguous = false;
+      if (!out.after || revision <= *out.after) out.after = revision - 1;
+      out.last = std::max(out.last, revision);
       out.newest.insert_or_assign(record.item->key, record);
     }
   }
-  return out;
+  return {};
 }
 
-// Whether the database has the writes of all entries that are damaged or missing. It gets them in
-// the order of the log.
-bool has_lost_writes(const store::Salvage& database, const StoredLog& log,
-                     const store::Encryptor* encryptor) {
-  if (!database.is_lossless()) return false;
-  if (database.closed && !log.was_left_open) return true;
-  bool reaches_last_entries = false;
-  for (const Entry& entry : log.last_entries) {
-    if (entry.kind != Entry::Kind::records) continue;
-    const Result<std::vector<store::Record>> records = decode_records(*entry.data, encryptor);
-    if (!records) return false;
-    for (const store::Record& record : *records) {
-      const bool is_stored = record.item->modified <= database.revision;
-      if (!is_stored && !record.is_volatile) return false;
-      reaches_last_entries |= is_stored;
-    }
+// Returns the runs of intact entries, in order. Only the last can be complete.
+Result<std::vector<LoggedWrites>> decode_writes(const StoredLog& log,
+                                                const store::Encryptor* encryptor) {
+  const Entries::Loaded& loaded = log.loaded;
+  std::vector<LoggedWrites> runs(1);
+  LoggedWrites& first = runs.front();
+  if (loaded.snapshot.revision != 0) first.after = loaded.snapshot.revision;
+  first.last = loaded.snapshot.revision;
+  first.complete = !loaded.state.doubt || loaded.state.doubt->stored <= last_position(loaded);
+  SKIFF_CHECK(add_writes(loaded.entries, encryptor, first));
+  if (first.complete) return runs;
+  LoggedWrites end;
+  if (!add_writes(log.last_entries, encryptor, end) || !end.is_contiguous || !end.after)
+    return runs;
+  if (!first.is_contiguous || *end.after > first.last) {
+    runs.push_back(std::move(end));
+    return runs;
   }
-  return reaches_last_entries;
+  first.complete = true;
+  SKIFF_CHECK(add_writes(log.last_entries, encryptor, first));
+  return runs;
 }
 
 // Then the database is not needed. A snapshot from before a fork may be of the abandoned branch.
@@ -124,14 +126,17 @@ Result<store::Salvage> salvage_member(const EntriesOptions& entries, const std::
   preload_data_keys(loaded.entries, encryptor);
   // The entries tell how far the database must reach, but it may have the only copy of their keys.
   SKIFF_CHECK(store::salvage_database(database, encryptor, snapshot));
-  SKIFF_TRY(LoggedWrites writes, decode_writes(loaded, encryptor));
+  SKIFF_TRY(std::vector<LoggedWrites> runs, decode_writes(log, encryptor));
+  LoggedWrites& writes = runs.back();
   if (writes.after && writes.last < snapshot.revision) writes.complete = false;  // an older copy
   const auto needed = writes.complete ? writes.after : std::nullopt;
   SKIFF_TRY(store::Salvage found, store::salvage_database(database, encryptor, snapshot, needed));
   if (!found.is_lossless() && continues_snapshot(writes, snapshot))
     found = {.revision = std::max(found.revision, snapshot.revision), .state = snapshot.records};
-  const bool has_all_writes = writes.complete || has_lost_writes(found, log, encryptor);
-  apply_writes(writes, found);
+  // The database gets all entries before it is closed.
+  const bool has_all_writes =
+      writes.complete || (found.is_lossless() && found.closed && !log.was_left_open);
+  for (const LoggedWrites& run : runs) apply_writes(run, found);
   found.incomplete |= !has_all_writes;
   return found;
 }

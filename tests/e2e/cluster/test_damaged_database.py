@@ -346,6 +346,18 @@ def test_the_salvage_of_the_only_member_has_the_writes_of_its_raft_log(server):
 
 
 @pytest.mark.full
+def test_a_snapshot_makes_up_for_a_damaged_entry_of_the_only_member(server):
+    server.start("--cluster-init").api.create(manifest("ConfigMap", "logged", data={"a": "LOGGED-TEXT"}))
+    take_snapshot(server)
+    server.api.delete("secret", "kept")
+    server.kill()
+    segment = max(server.data.glob("raft/entries-*"))
+    overwrite(segment, segment.read_bytes().index(b"LOGGED-TEXT"), bytes(8))
+    check_reported(server.start(), "has all objects")
+    assert server.api.get("configmap", "logged") and not server.api.find("secret", "kept")
+
+
+@pytest.mark.full
 def test_the_only_member_does_not_take_an_older_database_for_intact(server):
     older = (server.data / "state.db").read_bytes()
     server.start().api.create(manifest("ConfigMap", "later"))
@@ -379,11 +391,10 @@ def test_a_cluster_that_has_shrunk_to_one_member_is_salvaged_and_grows_again():
     cluster.wait_for_voters(2)
     b.skiff("server", "remove", "a")
     wait_for("the only member", lambda: "onlyMember" in (b.data / "server.json").read_text())
-    b.kill()
+    b.stop()
     shutil.rmtree(b.data / "raft")
-    assert re.search("raft is missing, and no other server has .* skiff snapshot salvage", b.refused())
-    assert "may be missing" in b.skiff("snapshot", "salvage").stdout
-    c.start(*join_at(b.start(), new_token(b)))
+    wait_for_status(b.start(), "raft is missing, and no other server has .* has all objects")
+    c.start(*join_at(b, new_token(b)))
     assert c.api.get("configmap", "kept")
 
 

@@ -150,6 +150,12 @@ def test_the_only_member_asks_before_it_gives_up_writes():
     later = write(server, "later", 2)
     server.kill()
     flip_bit(newest_segment(server), later[1])
+    check_has(server.start(), names + later)
+    wait_for_status(server, "rewrote it from its intact records and the Raft log, and has all objects")
+    names, later = names + later, write(server, "last", 2)
+    server.kill()
+    segment = newest_segment(server)
+    overwrite(segment, segment.read_bytes().index(later[1].encode()), bytes(4))
     assert "--cluster-reset" in server.refused()
     assert server.begin("--cluster-reset").process.wait() == 0
     check_has(server.start(), names + later[:1])

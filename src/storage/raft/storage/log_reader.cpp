@@ -9,6 +9,7 @@
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/storage/store/wire.hpp"
 
 namespace skiff::raft {
 namespace {
@@ -41,6 +42,26 @@ void start_at_snapshot(Entries::Loaded& log, const SnapshotMetadata& snapshot) {
   if (contains || follows) return;
   log.entries.clear();
   log.first = index + 1;
+}
+
+// Returns the payload of the record with which `bytes` begin, if all that is wrong with it is one
+// flipped bit. The work grows with the square of the size.
+std::optional<std::string> correct_flipped_bit(std::string_view bytes, std::uint64_t seq) {
+  constexpr std::size_t kMaxBytes = 20U << 10U;
+  std::string record(bytes.substr(0, kRecordHeaderBytes + kMaxBytes));
+  if (record.size() < kRecordHeaderBytes) return std::nullopt;
+  const std::uint64_t size = store::get_fixed(record.data(), 8);
+  const std::size_t payload = size <= kMaxBytes ? static_cast<std::size_t>(size) : 0;
+  for (std::size_t bit = 0; bit < 8 * std::min(record.size(), kRecordHeaderBytes + payload);
+       ++bit) {
+    const auto flip = [&] {
+      record[bit / 8] = static_cast<char>(record[bit / 8] ^ (1 << bit % 8));
+    };
+    flip();
+    if (const auto found = decode_record(record, seq)) return std::string(*found);
+    flip();
+  }
+  return std::nullopt;
 }
 
 class LogReader {
@@ -159,18 +180,24 @@ class LogReader {
   Result<void> read_last_entries(std::uint64_t seq) {
     SKIFF_TRY(const std::string contents, read_log_file(path(seq)));
     std::vector<Entry> run;
+    int corrections = 4;  // that may be tried
+    bool is_at_record = true;
     for (std::size_t at = kSegmentHeaderBytes; at < contents.size();) {
       const std::string_view rest = std::string_view(contents).substr(at);
-      const auto payload = decode_record(rest, seq);
-      if (payload) {
-        if (auto batch = decode_batch(*payload))
-          std::ranges::move(batch->entries, std::back_inserter(run));
-        at += record_bytes(payload->size());
+      if (decode_trailer(rest, seq) && LogOffset{seq, at} >= mark_->end) out_.last_entries = run;
+      std::optional<std::string> payload(decode_record(rest, seq));
+      if (!payload && is_at_record && !decode_trailer(rest, seq) && corrections-- > 0)
+        payload = correct_flipped_bit(rest, seq);
+      is_at_record = payload.has_value();
+      if (!payload) {
+        run.clear();
+        at += 8;
         continue;
       }
-      if (decode_trailer(rest, seq) && LogOffset{seq, at} >= mark_->end) out_.last_entries = run;
-      run.clear();
-      at += 8;
+      auto batch = decode_batch(*payload);
+      if (!batch) return {};
+      std::ranges::move(batch->entries, std::back_inserter(run));
+      at += record_bytes(payload->size());
     }
     return {};
   }

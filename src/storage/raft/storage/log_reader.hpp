@@ -23,7 +23,7 @@ struct StoredLog {
   std::uint64_t highest_seq = 0;      // of any file that exists or has existed
   bool was_left_open = false;         // according to the mark
   // If `loaded.damage` is set: the entries of the intact records with which the log certainly ends.
-  // An object's value could pass for the first of those records, so they must not be applied.
+  // An object's value could pass for the first of those records, so only a salvage uses them.
   std::vector<Entry> last_entries;
 };
 
