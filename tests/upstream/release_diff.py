@@ -2,7 +2,7 @@
 """Records what a kube-apiserver serves and how it answers mutated writes, and compares skiff's emulation with that.
 
 `record` starts the kube-apiserver and etcd of a directory, and sends the writes of write_diff.py. `replay` needs neither
-program: it starts build/skiff as the recorded release. Both run in a network namespace of their own. The exit status
+program: it starts the ones of `skiff envtest`, as the recorded release. Both run in a network namespace of their own. The exit status
 of `replay` is 1 if anything differs. See docs/internals/upstream.md.
 """
 import argparse
@@ -17,10 +17,9 @@ import api_diff
 import sandbox
 import upstream
 import write_diff
-from nodes import API_ONLY, Server
+from common import SKIFF, run
 
-SERVICE_RANGE = "10.43.0.0/16"
-ADMISSION = "--disable-admission-plugins=ServiceAccount"
+FLAGS = "--service-cluster-ip-range=10.43.0.0/16", "--allow-privileged", "--disable-admission-plugins=ServiceAccount"
 SETTLING_SECONDS = 0.1  # until skiff has seen a webhook, policy or quota that acts on later requests
 
 
@@ -50,12 +49,15 @@ def description_of(server):
     }
 
 
-def record(args):
-    flags = f"--service-cluster-ip-range={SERVICE_RANGE}", "--allow-privileged", ADMISSION
-    upstream.start(args.upstream, *flags, seconds=args.startup_seconds)
+def start(programs):
+    upstream.start(programs, *FLAGS, "--advertise-address=192.0.2.1")
     kubeconfig = sandbox.directory() / "kubeconfig"
     kubeconfig.write_text(json.dumps(upstream.KUBECONFIG))
-    server = write_diff.Server(kubeconfig)
+    return write_diff.Server(kubeconfig)
+
+
+def record(args):
+    server = start(args.upstream)
     echo, total = Echo(server), 0
     with gzip.open(args.file, "wt", compresslevel=1) as file:
         print(json.dumps(description_of(server)), file=file, flush=True)
@@ -65,6 +67,10 @@ def record(args):
             if (total := total + len(cases)) >= args.count:
                 return 0
     return f"kube-apiserver stopped answering after {total} writes"
+
+
+def settle(case):
+    time.sleep(SETTLING_SECONDS if write_diff.LINGERS.search(case["kind"]) else 0)
 
 
 def replay_round(server, cases):
@@ -77,10 +83,12 @@ def replay_round(server, cases):
         if not case["path"]:
             known.update(d[:2] for d in found)
         yield (result := {**case, "codes": [theirs.code, ours.code], "differences": found, "ours": ours})
-        if not case["path"] and ours.code != 201 or case["path"] and write_diff.have_parted(result):
+        if write_diff.have_parted(result) if case["path"] else ours.code != 201:
             break
+        if "dryRun" not in case["url"] and ours.code < 300:
+            settle(case)
     write_diff.remove(server, first["url"].partition("?")[0] + "/" + first["body"]["metadata"]["name"])
-    time.sleep(SETTLING_SECONDS if write_diff.LINGERS.search(first["kind"]) else 0)
+    settle(first)
 
 
 def compare_descriptions(theirs, ours):
@@ -99,10 +107,9 @@ def compare_descriptions(theirs, ours):
 def replay(args):
     with gzip.open(args.file, "rt") as file:
         recorded = json.loads(next(file))
-        release = "1." + recorded["version"]["minor"]
-        skiff = Server(*API_ONLY, "--disable=local-storage,metrics-server", "--datastore=memory", ADMISSION)
-        skiff.start(f"--emulated-version={release}", f"--service-cidr={SERVICE_RANGE}")
-        server, report = write_diff.Server(skiff.kubeconfig), write_diff.Report(args.log and args.log.open("w"))
+        programs = sandbox.directory()
+        run(SKIFF, "envtest", "--emulated-version=1." + recorded["version"]["minor"], programs)
+        server, report = start(programs), write_diff.Report(args.log and args.log.open("w"))
         differences = compare_descriptions(recorded, description_of(server))
         server.request("POST", "/api/v1/namespaces", write_diff.NAMESPACE)
         for line in file:
@@ -116,14 +123,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     recording, replaying = commands.add_parser("record"), commands.add_parser("replay")
-    for command, run in (recording, record), (replaying, replay):
+    for command, action in (recording, record), (replaying, replay):
         command.add_argument("file", type=absolute, help="the recording")
-        command.set_defaults(run=run)
+        command.set_defaults(run=action)
     recording.add_argument("upstream", type=absolute, help="the directory of kube-apiserver and etcd")
     recording.add_argument("seed", type=int)
     recording.add_argument("count", type=int, help="the number of writes")
     recording.add_argument("folders", type=absolute, nargs="+", help="are searched for manifests")
-    recording.add_argument("--startup-seconds", type=int, default=120, help="how long kube-apiserver may take to start")
     replaying.add_argument("--log", type=absolute, help="a file for one JSON line for each write")
     args = parser.parse_args()
     sandbox.enter()

@@ -116,9 +116,16 @@ class Server:
         self.uid = UID
 
     def request(self, method, url, body=None, media="json"):
-        if method == "PUT":
-            version = self.request("GET", url.split("?")[0]).body.get("metadata", {}).get("resourceVersion")
-            body = changed(body, ("metadata", "resourceVersion"), version)
+        if method != "PUT":
+            return self.send(method, url, body, media)
+        for _ in range(3):  # the server's own controllers write the status of some kinds
+            version = self.send("GET", url.split("?")[0]).body.get("metadata", {}).get("resourceVersion")
+            answer = self.send(method, url, changed(body, ("metadata", "resourceVersion"), version), media)
+            if answer.code != 409:
+                break
+        return answer
+
+    def send(self, method, url, body=None, media="json"):
         data = None if body is None else json.dumps(body).replace(UID, self.uid).encode()
         try:
             self.link.request(method, url, data, {**self.headers, "Content-Type": "application/" + media})

@@ -16,7 +16,7 @@ KUBECONFIG = {
 }
 
 
-def start(programs, *flags, seconds=120):
+def start(programs, *flags):
     """Starts kube-apiserver and etcd from the directory `programs`. Returns a client. The tokens are "admin" and "user"."""
     home = sandbox.directory()
     openssl("genrsa", "-out", home / "key", 2048)
@@ -40,5 +40,5 @@ def start(programs, *flags, seconds=120):
         for command in [programs / "etcd", f"--data-dir={home}/etcd"], server:
             subprocess.Popen(command, stdout=log, stderr=log)
     api = Api(token="admin")
-    wait_for("kube-apiserver", lambda: api.attempt("GET", "/readyz").status == 200, seconds)
+    wait_for("kube-apiserver", lambda: api.attempt("GET", "/readyz").status == 200, 120)
     return api

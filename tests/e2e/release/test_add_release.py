@@ -197,7 +197,7 @@ def upstream(tmp_path):
 @pytest.fixture
 def tree(tmp_path):
     files = {
-        "include/skiff/api/version.hpp": "kDefaultRelease{37}; kNewestRelease{37};\n",
+        "include/skiff/api/version.hpp": "kOldestRelease{36}; kNewestRelease{37};\n",
         "src/api/schema/meta.schema": "releases 1.36 1.37\n",
         "src/api/schema/toys.schema": SCHEMA,
         "src/api/schema/gate_table.hpp": GATES,
@@ -212,7 +212,7 @@ def add_release(release, upstream, tree, ok=True):
 def test_a_release_is_added_once(upstream, tree):
     report = add_release("1.38", upstream, tree).stdout
     expected = {
-        "version.hpp": "kDefaultRelease{37}; kNewestRelease{38};\n",
+        "version.hpp": "kOldestRelease{36}; kNewestRelease{38};\n",
         "meta.schema": "releases 1.36 1.37 1.38\n",
         "toys.schema": EXPECTED_SCHEMA,
         "games.schema": EXPECTED_GROUP,
@@ -237,11 +237,50 @@ def test_a_release_is_added_once(upstream, tree):
     assert contents(tree) == expected
 
 
+def test_an_older_release_is_added_once(upstream, tree):
+    """1.31 has no list of gates, and its doc.go does not name the types."""
+    table = 'Strings featuregate.Feature = "Strings"\nBreeze featuregate.Feature = "Wind"\nOld = "Old"\n'
+    table += "Strings: {Default: true, LockToDefault: true},\nBreeze: {Default: false},\nOld: {Default: true},\n"
+    files = {
+        "features/kube_features.go": table,
+        "games/doc.go": "",
+        "games/generated.proto": "package k8s.io.api.games.v1;\nmessage Ball { optional .elsewhere.toys.Line line = 1; }",
+        "toys/types.go": GO.replace("\tColor Color", "\t// +featureGate=Wind\n\tColor Color"),
+    }
+    rows = lambda *rows: "inline constexpr FeatureGate kGates[] = {\n%s};\n" % "".join(f"    {row},\n" for row in rows)
+    own = {
+        "include/skiff/api/version.hpp": "kOldestRelease{32}; kNewestRelease{33};\n",
+        "src/api/schema/gate_table.hpp": rows('{"New", {{32, on}}}', '{"Old", {{32, on}}}', '{"Wind", {{32, on}}}'),
+    }
+    report = add_release("1.31", write(upstream, files), write(tree, own)).stdout
+    written = contents(tree)
+    assert written["version.hpp"] == "kOldestRelease{31}; kNewestRelease{33};\n"
+    assert written["meta.schema"] == "releases 1.31 1.32 1.33\n"
+    assert written["gate_table.hpp"] == rows(
+        '{"New", {{32, on}}}',
+        '{"Old", {{31, on}}}',
+        '{"Strings", {{31, locked_on}, {32, absent}}}',
+        '{"Wind", {{31, off}, {32, on}}}',
+    )
+    assert [line.strip() for line in written["toys.schema"].splitlines() if "(1.3" in line] == [
+        'color Color! @1 default("Red") optional(until(1.31)) gate(Wind)',
+        "strings []Line @7 map(name) merge(name) until(1.31)",
+        "tails []string @2 set min(1) until(1.31)",
+        "tails []string @2 min(1) since(1.32)",
+        "length int32 @3 since(1.32)",
+        "sub launch Kite create since(1.32)",
+        "sub status Kite get until(1.31)",
+    ]
+    assert "resource balls Ball cluster short(b) verbs(get) until(1.31)" in written["games.schema"]
+    assert "Wind: off -> on" in report
+    assert add_release("1.31", upstream, tree).stdout.startswith("Files written (0)")
+
+
 @pytest.mark.full
 @pytest.mark.parametrize(
     "release, files, message",
     [
-        ("1.39", {}, "the newest release is 1.37"),
+        ("1.39", {}, "the releases are 1.36 to 1.37"),
         ("1.37", {}, "the feature gates are those of 1.38"),
         ("1.38", {"toys/doc.go": ""}, f"no directory has the generated.proto and doc.go of {TOYS}"),
         ("1.38", go_package("toys", GO, PROTO.replace("knots", "loops")), f"no number for {TOYS}.Line.Knots"),
