@@ -10,6 +10,10 @@ namespace skiff::kubelet {
 
 using client::resources::kPods;
 
+static std::size_t pod_status_hash(corev1::Pod pod) {
+  return std::hash<std::string>()(api::to_json(pod.status().json()));
+}
+
 bool covers(const Value& actual, const Value& desired) {
   constexpr const char* kMergeKey = "type";  // of conditions and node addresses
   if (desired.is_object()) {
@@ -57,7 +61,8 @@ bool StatusWriter::is_no_op(const PodPtr& pod, const StatusPatch& status) const 
   const Written& written = last->second;
   const bool same = written.status == status;
   if (written.seen < written.revision) return same;
-  return covers(pod->status().json(), status.json()) || (same && !written.accepted);
+  return covers(pod->status().json(), status.json()) ||
+         (same && written.stored_instead && written.stored_instead == pod_status_hash(*pod));
 }
 
 void StatusWriter::set(PodPtr pod, StatusPatch status) {
@@ -171,7 +176,10 @@ Task<void> StatusWriter::run() {
         if (last == last_.end()) continue;
         last->second.status = p.status;
         last->second.revision = client::revision_of(**result);
-        last->second.accepted = covers(PodPtr(*result)->status().json(), p.status.json());
+        const PodPtr stored(*result);
+        last->second.stored_instead = covers(stored->status().json(), p.status.json())
+                                          ? std::nullopt
+                                          : std::optional(pod_status_hash(*stored));
       } else if (result.error().code != Code::not_found && !client::is_conflict(result.error())) {
         // An outage may last for weeks, so a repeated error is logged once.
         if (last_failure != result.error().message) {

@@ -40,7 +40,8 @@ class StatusWriter {
     StatusPatch status;
     std::int64_t revision = 0;
     std::int64_t seen = 0;  // the highest revision of the cached pod
-    bool accepted = true;   // the API server stored all of it
+    // A hash of what the API server has stored, if it dropped or changed a part of `status`.
+    std::optional<std::size_t> stored_instead;
   };
   bool is_no_op(const PodPtr& pod, const StatusPatch& status) const;
   static client::Write patch(corev1::Pod pod, StatusPatch status);
