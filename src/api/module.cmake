@@ -14,7 +14,7 @@ set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema
 set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
 set(views_dir ${CMAKE_BINARY_DIR}/generated/include/skiff/api)
 set(views)
-foreach(package ${schema_groups} autoscaling_v2 scheduling_v1alpha3 ${unserved_groups})
+foreach(package ${schema_groups} autoscaling_v2 flowcontrol_v1beta3 scheduling_v1alpha3 ${unserved_groups})
   list(APPEND views ${views_dir}/views/${package}.hpp ${views_dir}/editors/${package}.hpp)
 endforeach()
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)

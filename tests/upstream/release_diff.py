@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Records what a kube-apiserver serves and how it answers mutated writes, and compares skiff's emulation with that.
 
-`record` starts the kube-apiserver and etcd of a directory, and sends the writes of write_diff.py. `replay` needs neither
-program: it starts the ones of `skiff envtest`, as the recorded release. Both run in a network namespace of their own. The exit status
-of `replay` is 1 if anything differs. See docs/internals/upstream.md.
+`record` starts the kube-apiserver and etcd of a directory, and sends the writes of write_diff.py. `replay`
+starts those of `skiff envtest`, as the recorded release. Both run in a network namespace of their own.
+The exit status of `replay` is 1 if anything differs. See docs/internals/upstream.md.
 """
 import argparse
 import gzip
@@ -13,11 +13,11 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
-import api_diff
-import sandbox
-import upstream
-import write_diff
-from common import SKIFF, run
+import api_diff  # noqa: E402
+import sandbox  # noqa: E402
+import upstream  # noqa: E402
+import write_diff  # noqa: E402
+from common import SKIFF, run  # noqa: E402
 
 FLAGS = "--service-cluster-ip-range=10.43.0.0/16", "--allow-privileged", "--disable-admission-plugins=ServiceAccount"
 SETTLING_SECONDS = 0.1  # until skiff has seen a webhook, policy or quota that acts on later requests
@@ -40,7 +40,9 @@ class Echo:
 
 
 def description_of(server):
-    get = lambda path: server.request("GET", path).body
+    def get(path):
+        return server.request("GET", path).body
+
     return {
         "version": get("/version"),
         "openapi": get("/openapi/v2"),
@@ -93,11 +95,10 @@ def replay_round(server, cases):
 
 def compare_descriptions(theirs, ours):
     """Returns the number of differences."""
-    names = lambda description: {(one["groupVersion"],): True for one in description["discovery"]}
     parts = {
         "Operations": lambda description: api_diff.operations(description["openapi"]),
         "Fields": lambda description: api_diff.fields(description["openapi"]),
-        "API versions": names,
+        "API versions": lambda description: {(one["groupVersion"],): True for one in description["discovery"]},
         "Discovery": lambda description: api_diff.resources(description["discovery"]),
         "Default roles": lambda description: api_diff.grants(description["roles"]),
     }
@@ -118,8 +119,11 @@ def replay(args):
     return report.print() or int(differences > 0)
 
 
+def absolute(text):
+    return pathlib.Path(text).resolve()
+
+
 def main():
-    absolute = lambda text: pathlib.Path(text).resolve()
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     recording, replaying = commands.add_parser("record"), commands.add_parser("replay")

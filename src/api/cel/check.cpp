@@ -4,7 +4,6 @@
 #include "cel/lexer.hpp"
 #include "cel/messages.hpp"
 #include "cel/unifier.hpp"
-#include "skiff/api/version.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "skiff/lib/base/step_limit.hpp"
 
@@ -223,7 +222,8 @@ class Checker {
 
   bool is_available(const Signature& s) const {
     if (s.entry->scope == Scope::stored) return !extension_;
-    if (s.entry->scope == Scope::lists) return !extension_ || release() >= Release{35};
+    for (const auto& [library, releases] : kLaterLibraries)
+      if (s.entry->scope == library) return !extension_ || releases.in_effect();
     return s.entry->scope != Scope::mutation || allows(Extension::mutation);
   }
 

@@ -7,6 +7,7 @@
 #include "cel/data.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/loop_allowance.hpp"
 
@@ -34,9 +35,21 @@ using Function = Result<Data> (*)(EvalContext& context, Arguments arguments);
 // Which expressions may call a function.
 enum class Scope : std::uint8_t {
   all,
-  lists,     // cel-go's lists extension, which 1.34 allows only in stored ones
+  // Libraries that new expressions may use only in the releases of kLaterLibraries.
+  formats,
+  selectors,
+  versions,
+  lists,
   mutation,  // those of Extension::mutation, and stored ones
   stored,    // Kubernetes lacks it, but 0.1.0 had it
+};
+
+// Kubernetes allows a library in new expressions one release after it can evaluate it.
+inline constexpr std::pair<Scope, Releases> kLaterLibraries[] = {
+    {Scope::formats, Releases::since(32)},
+    {Scope::selectors, Releases::since(32)},
+    {Scope::versions, Releases::since(34)},
+    {Scope::lists, Releases::since(35)},
 };
 
 struct FunctionEntry {

@@ -4,6 +4,7 @@
 #include "cel/lexer.hpp"
 #include "cel/signatures.hpp"
 #include "cel/syntax.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 
@@ -252,6 +253,11 @@ class Parser {
     node->macro = shape.macro;
     if (shape.name == "existsOne" && shape.variables == 1)
       note_nonstandard(at, "existsOne needs two variables; with one, use exists_one");
+    constexpr Releases kAllowsTwoVariables = Releases::since(33);
+    if (shape.variables == 2 && !kAllowsTwoVariables.in_effect())
+      note_nonstandard(at, fmt::format("undeclared reference to '{}' with two variables, which "
+                                       "needs Kubernetes {}",
+                                       shape.name, kAllowsTwoVariables.first.text()));
     for (const NodePtr& variable : operands.first(shape.variables)) {
       if (variable->type != Type::name)
         return error(variable->at, "argument must be a simple name");

@@ -5,8 +5,8 @@
 #include <numeric>
 
 #include "codec/json_reader.hpp"
+#include "codec/unset_field.hpp"
 #include "same_name.hpp"
-#include "skiff/api/null_fields.hpp"
 
 namespace skiff::api {
 namespace {
@@ -315,7 +315,7 @@ const JsonIndex* JsonIndex::create(std::shared_ptr<const void> owner, std::strin
   JsonReader reader(json);
   Tokenizer source(reader, JsonPosition::root);
   if (reader.read(source).IsError() || source.tokens[0].type != Value::Type::object) return nullptr;
-  const NullFields& nulls = NullFields::of(source.api_version, source.kind);
+  const NullFields& nulls = null_fields_to_read(source.api_version, source.kind);
 
   constexpr std::size_t kHeader = aligned_size(sizeof(JsonIndex));
   char* memory = static_cast<char*>(operator new(kHeader + 2 * sizeof(Value) + source.bytes));

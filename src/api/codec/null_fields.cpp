@@ -11,6 +11,9 @@
 namespace skiff::api {
 namespace {
 
+bool may_be_null(const Field& f) { return is_null_when_unset(f) || (is_time(f) && !f.has_pointer); }
+
+template <bool (*is_null)(const Field&)>
 class NullFieldTable {
  public:
   NullFieldTable() {
@@ -47,7 +50,7 @@ class NullFieldTable {
     NullFields& out = at->second;
     if (!added) return out;
     for (const Field& f : type.fields) {
-      if (is_null_when_unset(f)) out.names.push_back(f.name);
+      if (is_null(f)) out.names.push_back(f.name);
       const Kind element = f.kind == Kind::list ? f.element_kind : f.kind;
       if (element != Kind::object || !f.type) continue;
       const NullFields& inner = of_type(*f.type);
@@ -103,7 +106,11 @@ const NullFields& NullFields::of(const Value& doc) {
 }
 
 const NullFields& NullFields::of(std::string_view api_version, std::string_view kind) {
-  return per_release<NullFieldTable>().find(api_version, kind);
+  return per_release<NullFieldTable<is_null_when_unset>>().find(api_version, kind);
+}
+
+const NullFields& null_fields_to_read(std::string_view api_version, std::string_view kind) {
+  return per_release<NullFieldTable<may_be_null>>().find(api_version, kind);
 }
 
 const NullFields* NullFields::inside(std::string_view name) const {

@@ -52,7 +52,7 @@ struct ValidationResult {
 constexpr std::string_view kNoPath = "<nil>";
 
 // Since this release, numbers and their limits must fit the schema's type and format.
-constexpr Release kNumberFormatsSince{36};
+constexpr Releases kChecksNumberFormats = Releases::since(36);
 
 // As upstream: of at most 53 bits, and with a tolerance for rounding errors.
 bool is_nearly_whole(double n) {
@@ -259,7 +259,7 @@ class Validator {
   // `what` is the number's role in the message.
   static void check_range(const Value& schema, const Value& number, std::string_view what,
                           const std::string& path, ValidationResult& out) {
-    if (release() < kNumberFormatsSince || is_int_or_string(schema)) return;
+    if (!kChecksNumberFormats.in_effect() || is_int_or_string(schema)) return;
     const std::string_view type = schema["type"].as_string(), format = checked_format(schema);
     if (is_in_range(number, type, format)) return;
     out.add(
@@ -402,6 +402,7 @@ class Validator {
 };
 
 void report(SchemaViolation p, FieldErrors& errors) {
+  constexpr Releases kSaysLongerThan = Releases::until(31);
   if (p.path.empty()) p.path = kNoPath;
   switch (p.type) {
     case SchemaViolation::Type::required:
@@ -409,7 +410,9 @@ void report(SchemaViolation p, FieldErrors& errors) {
     case SchemaViolation::Type::enumeration:
       return errors.not_supported(std::move(p.path), p.value, std::move(p.allowed));
     case SchemaViolation::Type::too_long:
-      return errors.too_long(std::move(p.path), p.limit);
+      if (!kSaysLongerThan.in_effect()) return errors.too_long(std::move(p.path), p.limit);
+      return errors.add("FieldValueTooLong", std::move(p.path),
+                        fmt::format("Too long: may not be longer than {}", p.limit));
     case SchemaViolation::Type::too_many:
       return errors.too_many(std::move(p.path), p.size, p.limit);
     case SchemaViolation::Type::type:
@@ -530,7 +533,7 @@ std::string_view checked_format(const Value& schema) {
   bool checked = false;
   if (type.empty() || type == "string" || is_int_or_string(schema)) {
     checked = is_known_openapi_format(format);
-  } else if (release() >= kNumberFormatsSince) {
+  } else if (kChecksNumberFormats.in_effect()) {
     checked = (type == "integer" && (format == "int32" || format == "int64")) ||
               (type == "number" && (format == "float" || format == "double"));
   }
@@ -538,7 +541,9 @@ std::string_view checked_format(const Value& schema) {
 }
 
 void collect_unrecognized_formats(const Value& schema, std::set<std::string_view>& out) {
-  const bool warns = release() >= kNumberFormatsSince || schema["type"].as_string() == "string";
+  constexpr Releases kWarnsAboutStringFormats = Releases::since(34);
+  const bool is_string = schema["type"].as_string() == "string";
+  const bool warns = (is_string ? kWarnsAboutStringFormats : kChecksNumberFormats).in_effect();
   const String& format = schema["format"].as_string();
   if (warns && !format.empty() && checked_format(schema).empty()) out.insert(format);
   for (const Member& m : schema.members()) {

@@ -31,6 +31,10 @@ constexpr std::string_view kLabel1035Rule =
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an "
     "alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', "
     "regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
+constexpr std::string_view kStrictEnvRule =
+    "a valid environment variable name must consist of alphabetic characters, digits, '_', '-', or "
+    "'.', and must not start with a digit (e.g. 'my.env-name',  or 'MY_ENV.NAME',  or "
+    "'MyEnvName1', regex used for validation is '[-._a-zA-Z][-._a-zA-Z0-9]*')";
 constexpr std::string_view kConfigKeyRule =
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. "
     "'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
@@ -139,7 +143,29 @@ ErrorMessages port_name_errors(std::string_view s) {
   return out;
 }
 
+static bool is_config_key_character(char c) {
+  return is_alnum(c) || c == '-' || c == '_' || c == '.';
+}
+
+// For a name that can become that of a file.
+static void add_dot_errors(std::string_view s, ErrorMessages& out) {
+  if (s == ".") out.emplace_back("must not be '.'");
+  if (s == "..")
+    out.emplace_back("must not be '..'");
+  else if (s.starts_with(".."))
+    out.emplace_back("must not start with '..'");
+}
+
+static ErrorMessages strict_env_name_errors(std::string_view s) {
+  ErrorMessages out;
+  if (s.empty() || is_digit(s.front()) || !all(s, is_config_key_character))
+    out.emplace_back(kStrictEnvRule);
+  add_dot_errors(s, out);
+  return out;
+}
+
 ErrorMessages env_name_errors(std::string_view s) {
+  if (!feature_enabled("RelaxedEnvironmentVariableValidation")) return strict_env_name_errors(s);
   if (s.empty()) return {"environment variable name must be non-empty"};
   if (!all(s, [](char c) { return c >= ' ' && c <= '~' && c != '='; }))
     return {std::string(kEnvRule)};
@@ -149,13 +175,8 @@ ErrorMessages env_name_errors(std::string_view s) {
 ErrorMessages config_key_errors(std::string_view s) {
   ErrorMessages out;
   if (s.size() > kMaxSubdomain) out.push_back(too_long(kMaxSubdomain));
-  if (s.empty() || !all(s, [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; }))
-    out.emplace_back(kConfigKeyRule);
-  if (s == ".") out.emplace_back("must not be '.'");
-  if (s == "..")
-    out.emplace_back("must not be '..'");
-  else if (s.starts_with(".."))
-    out.emplace_back("must not start with '..'");
+  if (s.empty() || !all(s, is_config_key_character)) out.emplace_back(kConfigKeyRule);
+  add_dot_errors(s, out);
   return out;
 }
 

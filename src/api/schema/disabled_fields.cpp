@@ -61,6 +61,15 @@ void drop_stop_signal(Value& value) {
   if (container.view().lifecycle().json().empty()) container.clear_lifecycle();
 }
 
+bool changes_proc_mount(const Value& value) {
+  const corev1::SecurityContext context(value);
+  return context.has_proc_mount() && context.proc_mount() != corev1::ProcMountType::kDefault;
+}
+
+void reset_proc_mount(Value& value) {
+  Editor<corev1::SecurityContext>(value).set_proc_mount(corev1::ProcMountType::kDefault);
+}
+
 // Features that the attribute gate() of the schema cannot describe, because they do not correspond
 // to exactly one field.
 struct CompoundUse {
@@ -69,14 +78,17 @@ struct CompoundUse {
   std::string_view gate;
   bool (*is_used)(const Value&);
   void (*drop)(Value&);
+  Releases dropped_in = {};
 };
 
 constexpr CompoundUse kCompoundUses[] = {
     {"core.v1.PodSpec", "Volume.image", "ImageVolume", has_image_volume, drop_image_volumes},
     {"core.v1.PodSpec", "Container.restartPolicy", "ContainerRestartRules", has_restart_policy,
-     drop_restart_policies},
+     drop_restart_policies, kDropsRestartPolicies},
     {"core.v1.Container", "Lifecycle.stopSignal", "ContainerStopSignals", has_stop_signal,
      drop_stop_signal},
+    {"core.v1.SecurityContext", "SecurityContext.procMount", "ProcMountType", changes_proc_mount,
+     reset_proc_mount},
 };
 
 }  // namespace
@@ -106,6 +118,7 @@ DisabledFields::DisabledFields(std::span<const Type* const> types, const Rules& 
 
 void DisabledFields::add_uses(const Type& type, const Rules& rules) {
   for (const CompoundUse& use : kCompoundUses) {
+    if (rules.dropping && !use.dropped_in.contains(*rules.dropping)) continue;
     if (type.name.ends_with(use.type) && !rules.is_enabled(use.gate))
       parts_[&type].uses.push_back({use.name, use.gate, use.is_used, use.drop});
   }

@@ -3,10 +3,12 @@
 
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api {
 
@@ -19,12 +21,17 @@ struct FeatureUse {
   std::function<void(Value&)> drop;
 };
 
+// Earlier releases refuse a restartPolicy other than a sidecar's.
+inline constexpr Releases kDropsRestartPolicies = Releases::since(34);
+
 class DisabledFields {
  public:
   struct Rules {
     std::function<bool(std::string_view gate)> is_enabled;
     // If set, says whether a field exists. Removed features then count as existing.
     std::function<bool(const Type&, const Field&)> exists = {};
+    // If set, only what this release drops counts. Its validation refuses the other uses.
+    std::optional<Release> dropping = {};
   };
 
   DisabledFields(std::span<const Type* const> types, const Rules& rules);

@@ -52,8 +52,10 @@ bool is_enabled_in(const Emulation& emulation, std::string_view name) {
 struct Selection {
   Selection(Emulation chosen, const Selection* earlier)
       : emulation(std::move(chosen)),
-        disabled(tables::of(emulation.release).types,
-                 {[this](std::string_view gate) { return is_enabled_in(emulation, gate); }}),
+        disabled(
+            tables::of(emulation.release).types,
+            {.is_enabled = [this](std::string_view gate) { return is_enabled_in(emulation, gate); },
+             .dropping = emulation.release}),
         previous(earlier) {}
 
   Emulation emulation;
@@ -97,8 +99,10 @@ Result<Release> parse_release(std::string_view text) {
   for (const tables::ReleaseTables& supported : tables::releases) {
     if (text == supported.release.text()) return supported.release;
   }
-  return bad_request("expected a Kubernetes version from " + kOldestRelease.text() + " to " +
-                     kNewestRelease.text() + ", without a patch number");
+  const std::string range = kOldestRelease.text() + " to " + kNewestRelease.text();
+  if (const auto other = release_of(text); other && !Releases().contains(*other))
+    return bad_request("skiff implements Kubernetes " + range + ", but not " + other->text());
+  return bad_request("expected a Kubernetes version from " + range + ", without a patch number");
 }
 
 Result<GateSettings> parse_gate_settings(std::string_view text) {

@@ -30,13 +30,17 @@ constexpr GroupPriority kPriorities[] = {
     {"discovery.k8s.io", "v1", 16200, 15},
     {"resource.k8s.io", "v1", 16200, 21},
     {"flowcontrol.apiserver.k8s.io", "v1", 16100, 21},
+    {"flowcontrol.apiserver.k8s.io", "v1beta3", 16100, 13},
     {"storagemigration.k8s.io", "v1", 15800, 15},
 };
 
 struct ServedPriorities {
   ServedPriorities() {
     for (const GroupPriority& p : kPriorities) {
-      if (std::ranges::count(resources(), p.group, &Resource::group) != 0) rows.push_back(p);
+      const auto is_served = [&](const Resource& r) {
+        return r.group == p.group && r.version == p.version;
+      };
+      if (std::ranges::any_of(resources(), is_served)) rows.push_back(p);
     }
   }
   std::vector<GroupPriority> rows;

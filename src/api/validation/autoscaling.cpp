@@ -11,6 +11,8 @@ namespace {
 
 void check_target_version(FieldErrors& errors, const Path& path,
                           autoscalingv2::CrossVersionObjectReference target, bool needs_group) {
+  constexpr Releases kChecksVersion = Releases::since(34);
+  if (!kChecksVersion.in_effect()) return;
   const auto& version = target.api_version();
   const std::size_t slash = version.find('/');
   if (slash != version.rfind('/'))

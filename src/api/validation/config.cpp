@@ -251,6 +251,17 @@ void check_quota(const Subject& s) {
     s.errors.invalid("spec.scopes", spec.scopes().json(), kImmutable);
 }
 
+void refuse_attributes_class_scope(const Subject& s) {
+  const auto check = [&](const Path& path, corev1::ResourceQuotaScope scope) {
+    if (scope == corev1::ResourceQuotaScope::kVolumeAttributesClass)
+      s.errors.invalid(path, scope.str(), "unsupported scope");
+  };
+  const corev1::ResourceQuotaSpec spec = corev1::ResourceQuota(s.doc).spec();
+  for (const auto scope : spec.scopes()) check("spec.scopes", scope);
+  for (const auto requirement : spec.scope_selector().match_expressions())
+    check("spec.scopeSelector.matchExpressions.scopeName", requirement.scope_name());
+}
+
 void check_quota_status(const Subject& s) {
   const corev1::ResourceQuotaStatus status = corev1::ResourceQuota(s.doc).status();
   validate_quota_amounts(s.errors, "status.hard", status.hard());
@@ -264,6 +275,7 @@ const KindRules kConfigRules = {
     {"io.k8s.api.core.v1.Secret", check_secret},
     {"io.k8s.api.core.v1.LimitRange", check_limit_range},
     {"io.k8s.api.core.v1.ResourceQuota", check_quota},
+    {"io.k8s.api.core.v1.ResourceQuota", refuse_attributes_class_scope, false, Releases::until(32)},
     {"io.k8s.api.core.v1.ResourceQuota", check_quota_status, true},
 };
 

@@ -1,10 +1,10 @@
 // Validates regular, init, sidecar and ephemeral containers.
 #include <set>
 
+#include "schema/disabled_fields.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/by_name.hpp"
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/version.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -42,6 +42,13 @@ void validate_mount(FieldErrors& errors, const Path& path, corev1::VolumeMount m
     errors.forbidden(child(path, "subPath"), "cannot be set for an Ephemeral Container");
   if (context.ephemeral && !mount.sub_path_expr().empty())
     errors.forbidden(child(path, "subPathExpr"), "cannot be set for an Ephemeral Container");
+  constexpr Releases kMountsOnlyWholeImages = Releases::until(32);
+  if (kMountsOnlyWholeImages.in_effect() && context.volumes[mount.name()].has_image()) {
+    for (const auto& [field, sub_path] : {std::pair("subPath", mount.sub_path().view()),
+                                          std::pair("subPathExpr", mount.sub_path_expr().view())})
+      if (!sub_path.empty())
+        errors.invalid(child(path, field), sub_path, "not allowed in image volume sources");
+  }
   check_relative_path(errors, child(path, "subPath"), mount.sub_path());
   if (!mount.sub_path_expr().empty()) {
     if (!mount.sub_path().empty())
@@ -91,7 +98,9 @@ void validate_volume_devices(FieldErrors& errors, const Path& path, corev1::Cont
   const Path list = child(path, "volumeDevices");
   check_unique(errors, list, devices, "name", &corev1::VolumeDevice::name);
   check_unique(errors, list, devices, "devicePath", &corev1::VolumeDevice::device_path);
-  if (!uses_host_users(context.pod)) errors.forbidden(list, "when `hostUsers` is false");
+  constexpr Releases kDevicesNeedHostUsers = Releases::since(34);
+  if (!uses_host_users(context.pod) && kDevicesNeedHostUsers.in_effect())
+    errors.forbidden(list, "when `hostUsers` is false");
   for (const auto& [here, device] : elements(list, devices)) {
     check_no_backsteps(errors, child(here, "devicePath"), device.device_path());
     const corev1::Volume volume = context.volumes[device.name()];
@@ -189,11 +198,12 @@ void validate_against_pod(FieldErrors& errors, const Path& path, corev1::Contain
                    "`hostUsers` must be false to use `Unmasked`");
   const std::int64_t grace = pod.termination_grace_period_seconds();
   const auto check_sleep = [&](std::string_view field, corev1::SleepAction sleep) {
-    if (sleep.is_set() && (sleep.seconds() < 0 || sleep.seconds() > grace))
-      errors.invalid(
-          child(path, field), sleep.seconds(),
-          fmt::format("must be non-negative and less than terminationGracePeriodSeconds ({})",
-                      grace));
+    if (!sleep.is_set()) return;
+    const bool allows_zero = feature_enabled("PodLifecycleSleepActionAllowZero");
+    if (sleep.seconds() < (allows_zero ? 0 : 1) || sleep.seconds() > grace)
+      errors.invalid(child(path, field), sleep.seconds(),
+                     fmt::format("must be {} and less than terminationGracePeriodSeconds ({})",
+                                 allows_zero ? "non-negative" : "greater than 0", grace));
   };
   check_sleep("lifecycle.postStart.sleep", container.lifecycle().post_start().sleep());
   check_sleep("lifecycle.preStop.sleep", container.lifecycle().pre_stop().sleep());
@@ -280,10 +290,14 @@ void validate_host_ports(FieldErrors& errors, Elements<corev1::Container> contai
 void validate_init_container(FieldErrors& errors, const Path& path, corev1::Container container) {
   constexpr const char* kSidecarsOnly =
       "may not be set for init containers without restartPolicy=Always";
+  constexpr Releases kOnlySidecarsRestart = Releases::since(36);
   for (const corev1::ContainerResizePolicy policy : container.resize_policy())
     if (policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer &&
-        release() >= Release{36})
+        kOnlySidecarsRestart.in_effect())
       errors.invalid(child(path, "resizePolicy"), policy.restart_policy().str(), kSidecarsOnly);
+  if (container.has_restart_policy() && !kDropsRestartPolicies.in_effect())
+    errors.not_supported(child(path, "restartPolicy"), container.restart_policy().str(),
+                         {"Always"});
   forbid_fields(errors, path, kSidecarsOnly,
                 {{"lifecycle", container.has_lifecycle()},
                  {"livenessProbe", container.has_liveness_probe()},
@@ -321,6 +335,8 @@ void validate_containers(FieldErrors& errors, const Path& path, corev1::PodSpec 
   for (const auto& [here, container] : containers) {
     validate_common(errors, here, container, {spec, volumes}, names);
     validate_probes_and_hooks(errors, here, container);
+    if (container.has_restart_policy() && !kDropsRestartPolicies.in_effect())
+      errors.forbidden(child(here, "restartPolicy"), "may not be set for non-init containers");
   }
   validate_host_ports(errors, containers, true);
   validate_host_ports(errors, init_containers, false);

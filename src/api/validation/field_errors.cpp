@@ -1,14 +1,24 @@
 // Validation error lists (upstream: field.ErrorList).
+#include "codec/go_text.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api {
 namespace {
+
+// These quote a value that is no string or number as Go's %#v does. That needs its Go type, which
+// is known only for null and for the items of a custom resource's list, which can be duplicates.
+constexpr Releases kQuotesGoSyntax = Releases::until(33);
+constexpr Releases kSaysAtMost = Releases::until(31);
 
 // `Invalid value: "x": detail`, the way upstream prints a value: strings quoted, the rest as JSON.
 std::string format_message(std::string_view error_type, const Value* value,
                            std::string_view detail) {
   std::string out(error_type);
-  if (value) append_json(out += ": ", *value);
+  if (value && value->is_null() && kQuotesGoSyntax.in_effect())
+    out += R"(: "null")";
+  else if (value)
+    append_json(out += ": ", *value);
   if (!detail.empty()) {
     out += ": ";
     out += detail;
@@ -49,7 +59,10 @@ void FieldErrors::not_supported(std::string field, const Value& value,
 
 void FieldErrors::duplicate(std::string field, const Value& value) {
   if (full()) return;
-  add("FieldValueDuplicate", std::move(field), format_message("Duplicate value", &value, ""));
+  const bool in_go = kQuotesGoSyntax.in_effect() && (value.is_object() || value.is_array());
+  add("FieldValueDuplicate", std::move(field),
+      in_go ? format_message("Duplicate value", nullptr, go_text(value, true))
+            : format_message("Duplicate value", &value, ""));
 }
 
 void FieldErrors::forbidden(std::string field, std::string detail) {
@@ -57,8 +70,9 @@ void FieldErrors::forbidden(std::string field, std::string detail) {
 }
 
 void FieldErrors::too_long(std::string field, std::size_t max) {
+  const char* wording = kSaysAtMost.in_effect() ? "must have at most" : "may not be more than";
   add("FieldValueTooLong", std::move(field),
-      format_message("Too long", nullptr, fmt::format("may not be more than {} bytes", max)));
+      format_message("Too long", nullptr, fmt::format("{} {} bytes", wording, max)));
 }
 
 void FieldErrors::too_many(std::string field, std::size_t actual, std::size_t max) {

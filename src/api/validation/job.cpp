@@ -307,6 +307,29 @@ void check_job(const Subject& s) {
     check_host_name(s.errors, job);
 }
 
+void check_condition_stays(FieldErrors& errors, const char* type, batchv1::JobStatus status,
+                           batchv1::JobStatus before) {
+  if (has_true_condition(before, type) && !has_true_condition(status, type))
+    errors.invalid("status.conditions", Value(),
+                   std::string("cannot disable the terminal ") + type + "=True condition");
+}
+
+// What other controllers of Jobs must observe (KEP-4368).
+void check_job_state(const Subject& s) {
+  if (!feature_enabled("JobManagedBy")) return;
+  const batchv1::Job job(s.doc);
+  const batchv1::JobStatus status = job.status(), before = batchv1::Job(s.before()).status();
+  if (has_true_condition(status, "Complete") && has_true_condition(status, "Failed"))
+    s.errors.invalid("status.conditions", Value(),
+                     "cannot set Complete=True and Failed=true conditions");
+  if (status.has_completion_time() && !has_true_condition(status, "Complete"))
+    s.errors.invalid("status.completionTime", status.completion_time(),
+                     "cannot set completionTime when there is no Complete=True condition");
+  check_status_indexes(s.errors, job.spec(), status);
+  for (const char* type : {"Failed", "Complete", "FailureTarget"})
+    check_condition_stays(s.errors, type, status, before);
+}
+
 // The rest of the Job's state machine is in registry/strategy/job.cpp.
 void check_job_status(const Subject& s) {
   const batchv1::Job job(s.doc);
@@ -316,13 +339,6 @@ void check_job_status(const Subject& s) {
         std::pair("failed", status.failed()), std::pair("ready", status.ready()),
         std::pair("terminating", status.terminating())})
     if (count < 0) s.errors.invalid(child("status", field), count, kNotNegative);
-  if (has_true_condition(status, "Complete") && has_true_condition(status, "Failed"))
-    s.errors.invalid("status.conditions", Value(),
-                     "cannot set Complete=True and Failed=true conditions");
-  if (status.has_completion_time() && !has_true_condition(status, "Complete"))
-    s.errors.invalid("status.completionTime", status.completion_time(),
-                     "cannot set completionTime when there is no Complete=True condition");
-  check_status_indexes(s.errors, job.spec(), status);
   const auto uncounted = status.uncounted_terminated_pods();
   std::set<std::string_view> seen;
   for (const auto& [field, uids] :
@@ -332,12 +348,7 @@ void check_job_status(const Subject& s) {
       if (!seen.insert(uid).second) s.errors.duplicate(path, uid);
     }
   }
-  if (!s.old) return;
-  const batchv1::JobStatus before = batchv1::Job(*s.old).status();
-  for (const char* type : {"Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"})
-    if (has_true_condition(before, type) && !has_true_condition(status, type))
-      s.errors.invalid("status.conditions", Value(),
-                       std::string("cannot disable the terminal ") + type + "=True condition");
+  check_condition_stays(s.errors, "SuccessCriteriaMet", status, batchv1::Job(s.before()).status());
 }
 
 void check_cron_job(const Subject& s) {
@@ -370,6 +381,7 @@ void check_cron_job(const Subject& s) {
 const KindRules kJobRules = {
     {"io.k8s.api.batch.v1.Job", check_job},
     {"io.k8s.api.batch.v1.Job", check_job_status, true},
+    {"io.k8s.api.batch.v1.Job", check_job_state, true},
     {"io.k8s.api.batch.v1.CronJob", check_cron_job},
 };
 

@@ -1,5 +1,6 @@
 // Cross-field validation of small structs that appear in several kinds.
 #include <set>
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/views/networking.hpp"
@@ -20,19 +21,20 @@ void check_label_key_list(FieldErrors& errors, const Path& path, std::string_vie
     check_text(errors, here, name, label_key_errors);
 }
 
+// `merged` is how often the server adds each key to the selector when it creates a pod.
 void check_label_keys(FieldErrors& errors, const Path& path, metav1::LabelSelector selector,
-                      ListView<std::string> match_keys, ListView<std::string> mismatch_keys) {
+                      ListView<std::string> match_keys, ListView<std::string> mismatch_keys,
+                      std::size_t merged) {
   check_label_key_list(errors, path, "matchLabelKeys", match_keys, selector);
   check_label_key_list(errors, path, "mismatchLabelKeys", mismatch_keys, selector);
   if (match_keys.empty()) return;
-  // Each key is added to the selector once, when the pod is created.
   std::multiset<std::string_view> selected;
   for (const metav1::LabelSelectorRequirement requirement : selector.match_expressions())
     selected.insert(requirement.key());
   std::set<std::string_view> mismatched;
   for (const auto& name : mismatch_keys) mismatched.insert(name);
   for (const auto& [here, name] : elements(path, "matchLabelKeys", match_keys)) {
-    if (selected.count(name) + (selector.match_labels().contains(name) ? 1 : 0) > 1)
+    if (selected.count(name) + (selector.match_labels().contains(name) ? 1 : 0) > merged)
       errors.invalid(here, name, "exists in both matchLabelKeys and labelSelector");
     if (mismatched.contains(name))
       errors.invalid(here, name, "exists in both matchLabelKeys and mismatchLabelKeys");
@@ -41,13 +43,14 @@ void check_label_keys(FieldErrors& errors, const Path& path, metav1::LabelSelect
 
 void check_affinity_term(FieldErrors& errors, const Path& path, corev1::PodAffinityTerm term) {
   check_label_keys(errors, path, term.label_selector(), term.match_label_keys(),
-                   term.mismatch_label_keys());
+                   term.mismatch_label_keys(), 1);
 }
 
 void check_spread_constraint(FieldErrors& errors, const Path& path,
                              corev1::TopologySpreadConstraint constraint) {
   check_label_keys(errors, path, constraint.label_selector(), constraint.match_label_keys(),
-                   absent<ListView<std::string>>());
+                   absent<ListView<std::string>>(),
+                   feature_enabled("MatchLabelKeysInPodTopologySpreadSelectorMerge") ? 1 : 0);
 }
 
 template <class Selector>

@@ -8,6 +8,7 @@
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/api/quantity.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "validation/changed_fields.hpp"
 #include "validation/devices.hpp"
@@ -27,6 +28,19 @@ constexpr std::string_view kImmutableSpecMessage =
     "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
     "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
     "to 1 if it was previously negative)";
+
+// It is written into resolv.conf. A closing dot is allowed, and with the gate also underscores and
+// a lone dot (KEP-4427).
+ErrorMessages search_path_errors(std::string_view search) {
+  std::string name(search.ends_with('.') ? search.substr(0, search.size() - 1) : search);
+  if (feature_enabled("RelaxedDNSSearchValidation")) {
+    if (search == ".") return {};
+    // No label may end with an underscore.
+    for (std::size_t i = 0; i + 1 < name.size(); ++i)
+      if (name[i] == '_' && name[i + 1] != '.') name[i] = 'a';
+  }
+  return dns1123_subdomain_errors(name);
+}
 
 void validate_dns(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   const corev1::PodDNSConfig config = spec.dns_config();
@@ -49,13 +63,7 @@ void validate_dns(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   std::size_t length = 0;  // with a space after each
   for (const auto& [search_path, search] : elements(here, "searches", config.searches())) {
     length += search.size() + 1;
-    // They are written into resolv.conf. Underscores and a closing dot are allowed (KEP-4427).
-    std::string name = search;
-    if (name.ends_with('.')) name.pop_back();
-    // No label may end with one.
-    for (std::size_t i = 0; i + 1 < name.size(); ++i)
-      if (name[i] == '_' && name[i + 1] != '.') name[i] = 'a';
-    if (search != ".") add_errors(errors, search_path, search, dns1123_subdomain_errors(name));
+    check_text(errors, search_path, search, search_path_errors);
   }
   if (length > kMaxSearchBytes + 1) errors.too_long(child(here, "searches"), kMaxSearchBytes);
   for (std::size_t i = 0; i < config.options().size(); ++i)
@@ -429,6 +437,30 @@ void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::Pod pod) {
                                  changed_fields("spec", restored.json(), before.json()));
 }
 
+void check_memory_limit_in_place(FieldErrors& errors, const Path& path, corev1::Container now,
+                                 corev1::Container before) {
+  const auto restarts = [](corev1::ContainerResizePolicy policy) {
+    return policy.resource_name() == "memory" &&
+           policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer;
+  };
+  const auto limit = read_quantity(now.resources().limits()["memory"]);
+  const auto old = read_quantity(before.resources().limits()["memory"]);
+  if (!limit || (old && *old <= *limit) || std::ranges::any_of(now.resize_policy(), restarts))
+    return;
+  errors.forbidden(child(path, "resources.limits[memory]"),
+                   fmt::format("memory limits cannot be {} unless resizePolicy is RestartContainer",
+                               old ? "decreased" : "added"));
+}
+
+// A resize may add or lower a memory limit only with a restart.
+void check_memory_limits_in_place(const Subject& s) {
+  if (s.subresource != "resize") return;
+  const ContainersByName before(corev1::Pod(s.before()).spec());
+  for_each_container("spec", corev1::Pod(s.doc).spec(), [&](const Path& path, auto container) {
+    check_memory_limit_in_place(s.errors, path, container, before[container.name()]);
+  });
+}
+
 // Rules that do not apply to templates, because they depend on admission or on the pod's name.
 void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
   const corev1::PodSpec spec = pod.spec();
@@ -494,11 +526,16 @@ void check_binding(const Subject& s) {
 
 }  // namespace
 
-void validate_pod_template(FieldErrors& errors, const Path& path,
-                           corev1::PodTemplateSpec pod_template) {
+void validate_template_metadata(FieldErrors& errors, const Path& path,
+                                corev1::PodTemplateSpec pod_template) {
   validate_labels(errors, child(path, "labels"), pod_template.labels());
   validate_annotations(errors, child(path, "annotations"), pod_template.annotations());
   validate_pod_annotations(errors, child(path, "annotations"), pod_template);
+}
+
+void validate_pod_template(FieldErrors& errors, const Path& path,
+                           corev1::PodTemplateSpec pod_template) {
+  validate_template_metadata(errors, path, pod_template);
   validate_profiles_match(errors, child(path, "spec"), pod_template);
   validate_pod_spec(errors, child(path, "spec"), pod_template.spec(), true);
   if (!pod_template.spec().ephemeral_containers().empty())
@@ -508,6 +545,7 @@ void validate_pod_template(FieldErrors& errors, const Path& path,
 
 const KindRules kPodRules = {
     {"io.k8s.api.core.v1.Pod", check_pod},
+    {"io.k8s.api.core.v1.Pod", check_memory_limits_in_place, false, Releases::until(33)},
     {"io.k8s.api.core.v1.PodTemplate", check_pod_template},
     {"io.k8s.api.core.v1.Binding", check_binding},
 };

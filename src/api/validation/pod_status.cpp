@@ -162,9 +162,6 @@ void check_pod_status(const Subject& s) {
   const corev1::Pod pod(s.doc), old(*s.old);
   if (pod.spec().node_name() != old.spec().node_name())
     s.errors.forbidden("status.nodeName", "may not be changed directly");
-  if (pod.status().qos_class() != old.status().qos_class())
-    s.errors.invalid("status.qosClass", as_encoded(pod.status(), pod.status().qos_class()),
-                     kImmutable);
   check_ip_families(s.errors, "status.podIPs", pod.status().pod_ips(), old.status().pod_ips());
   check_ip_families(s.errors, "status.hostIPs", pod.status().host_ips(), old.status().host_ips());
   validate_pod_annotation_update(s.errors, pod, old);
@@ -196,10 +193,17 @@ void check_pod_status(const Subject& s) {
                           pod.status().container_statuses(), &rules);
 }
 
+void check_qos_class_is_kept(const Subject& s) {
+  const corev1::PodStatus status = corev1::Pod(s.doc).status();
+  if (s.old && status.qos_class() != corev1::Pod(*s.old).status().qos_class())
+    s.errors.invalid("status.qosClass", as_encoded(status, status.qos_class()), kImmutable);
+}
+
 }  // namespace
 
 const KindRules kPodStatusRules = {
     {"io.k8s.api.core.v1.Pod", check_pod_status, true},
+    {"io.k8s.api.core.v1.Pod", check_qos_class_is_kept, true, Releases::since(32)},
 };
 
 }  // namespace skiff::api

@@ -149,6 +149,8 @@ void warn_about_annotations(FieldErrors& errors, const Path& path, corev1::PodTe
 
 // Warns if a file's path equals another's or is below it.
 void warn_about_overlaps(FieldErrors& errors, corev1::Volume volume) {
+  constexpr Releases kWarnsAboutOverlaps = Releases::since(32);
+  if (!kWarnsAboutOverlaps.in_effect()) return;
   std::multiset<std::string> files;
   // `sources` is a Volume or a VolumeProjection.
   const auto add_files = [&](auto sources) {
@@ -174,6 +176,14 @@ void warn_about_overlaps(FieldErrors& errors, corev1::Volume volume) {
   }
 }
 
+void warn_about_pod_addresses(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+  for (const auto& [here, alias] : elements(path, "hostAliases", spec.host_aliases()))
+    warn_about_address(errors, child(here, "ip"), alias.ip());
+  for (const auto& [here, server] :
+       elements(path, "dnsConfig.nameservers", spec.dns_config().nameservers()))
+    warn_about_address(errors, here, server);
+}
+
 class PortWarnings {
  public:
   explicit PortWarnings(FieldErrors& errors) : errors_(errors) {}
@@ -181,7 +191,8 @@ class PortWarnings {
   void add(const Path& path, corev1::ContainerPort port) {
     if (!port.host_ip().empty() && port.host_port() == 0)
       errors_.warn(path + ": hostIP set without hostPort");
-    if (!port.name().empty()) {
+    constexpr Releases kWarnsAboutNames = Releases::since(33);
+    if (!port.name().empty() && kWarnsAboutNames.in_effect()) {
       const auto [first, added] = names_.emplace(port.name(), path);
       if (!added)
         errors_.warn(fmt::format(R"({}: duplicate port name "{}"; {} is the one that is used)",
@@ -270,11 +281,7 @@ void warn_about_pod(FieldErrors& errors, const Path& path, corev1::PodTemplateSp
     errors.warn(
         fmt::format(R"({}.hostAliases[{}].ip: duplicate ip "{}")", here, i, aliases[i].ip()));
   });
-  for (const auto& [alias_path, alias] : elements(here, "hostAliases", aliases))
-    warn_about_address(errors, child(alias_path, "ip"), alias.ip());
-  for (const auto& [server_path, server] :
-       elements(here, "dnsConfig.nameservers", spec.dns_config().nameservers()))
-    warn_about_address(errors, server_path, server);
+  if (kWarnsAboutAllAddresses.in_effect()) warn_about_pod_addresses(errors, here, spec);
   const auto secrets = spec.image_pull_secrets();
   for_each_duplicate(secrets, &corev1::LocalObjectReference::name, [&](std::size_t i) {
     errors.warn(fmt::format(R"({}.imagePullSecrets[{}].name: duplicate name "{}")", here, i,

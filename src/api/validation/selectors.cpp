@@ -122,6 +122,8 @@ void validate_node_selector(FieldErrors& errors, const Path& path, corev1::NodeS
   for (const auto& [term_path, term] : elements(path, "nodeSelectorTerms", terms)) {
     validate_node_term(errors, term_path, term);
     // Preferred terms may have values that no label can have; required ones may not.
+    constexpr Releases kChecksRequiredValues = Releases::since(33);
+    if (!kChecksRequiredValues.in_effect()) continue;
     for (const auto& [here, requirement] :
          elements(term_path, "matchExpressions", term.match_expressions()))
       for (const auto& [value_path, value] : elements(here, "values", requirement.values()))

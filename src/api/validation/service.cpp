@@ -2,6 +2,7 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "validation/validation.hpp"
@@ -219,6 +220,25 @@ void check_service(const Subject& s) {
                      "may not change once set");
 }
 
+void check_traffic_distribution(const Subject& s) {
+  const auto distribution = corev1::Service(s.doc).spec().traffic_distribution();
+  using Distribution = corev1::TrafficDistribution;
+  if ((distribution == Distribution::kPreferSameZone ||
+       distribution == Distribution::kPreferSameNode) &&
+      !feature_enabled("PreferSameTrafficDistribution"))
+    s.errors.not_supported("spec.trafficDistribution", distribution.str(), {"PreferClose"});
+}
+
+void check_kubelet_port_is_private(const Subject& s) {
+  constexpr std::int64_t kKubeletPort = 10250;
+  const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
+  if (spec.type() != ServiceType::kLoadBalancer) return;
+  for (const auto& [here, port] : elements("spec.ports", spec.ports()))
+    if (port.port() == kKubeletPort)
+      s.errors.invalid(here, port.port(),
+                       "may not expose port 10250 externally since it is used by kubelet");
+}
+
 void check_service_status(const Subject& s) {
   const corev1::Service service(s.doc);
   const Path path = "status.loadBalancer.ingress";
@@ -316,6 +336,8 @@ void check_endpoint_slice(const Subject& s) {
 
 const KindRules kServiceRules = {
     {"io.k8s.api.core.v1.Service", check_service},
+    {"io.k8s.api.core.v1.Service", check_traffic_distribution},
+    {"io.k8s.api.core.v1.Service", check_kubelet_port_is_private, false, Releases::until(32)},
     {"io.k8s.api.core.v1.Service", check_service_status, true},
     {"io.k8s.api.core.v1.Endpoints", check_endpoints},
     {"io.k8s.api.discovery.v1.EndpointSlice", check_endpoint_slice},

@@ -71,9 +71,11 @@ void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim
     // After a failed expansion, the request may be lowered while it exceeds the capacity
     // (KEP-1790).
     const auto capacity = Quantity::parse(old.status().capacity()["storage"].as_string());
-    if (*request < *old_request && *request <= (capacity ? *capacity : Quantity()))
+    const bool recovers = feature_enabled("RecoverVolumeExpansionFailure");
+    if (*request < *old_request && (!recovers || *request <= (capacity ? *capacity : Quantity())))
       errors.forbidden("spec.resources.requests.storage",
-                       "field can not be less than status.capacity");
+                       std::string("field can not be less than ") +
+                           (recovers ? "status.capacity" : "previous value"));
     restored.edit().resources().requests().set("storage", old_storage);
   }
   if (*restored != before)

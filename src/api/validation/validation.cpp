@@ -98,6 +98,7 @@ class SchemaValidator {
       if (f.unchecked || (!now && !f.required && !before)) continue;
       if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
       check_item_limit(type, f.name, now, old, parent);
+      if (in_stateful_set_ && is_left_to_pod_creation(f.name)) continue;
       field(f, now, before, old != nullptr, parent);
     }
   }
@@ -130,6 +131,11 @@ class SchemaValidator {
   }
 
  private:
+  static bool is_left_to_pod_creation(std::string_view field) {
+    return (field == "template" || field == "volumeClaimTemplates") &&
+           !kValidatesStatefulPods.in_effect();
+  }
+
   // `old`: the previous version of the object that has the field.
   void check_item_limit(const Type& type, std::string_view name, const Value* list,
                         const Value* old, const PathFrame* parent) {
@@ -217,7 +223,8 @@ struct KindRuleIndex {
                       kServiceRules, kWorkloadRules, kJobRules, kConfigRules, kClusterRules,
                       kNetworkRules, kStorageRules, kExtensionRules, kAdmissionRules,
                       kCertificateRules, kWarningRules, devices::kClaimRules, devices::kSliceRules})
-      for (const KindRule& r : list) by_type.emplace(find_type(r.type), &r);
+      for (const KindRule& r : list)
+        if (r.releases.in_effect()) by_type.emplace(find_type(r.type), &r);
   }
   std::unordered_multimap<const Type*, const KindRule*> by_type;
 };

@@ -11,6 +11,7 @@
 #include "formats/formats.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api {
 
@@ -190,6 +191,12 @@ void report_selector_mismatch(FieldErrors& errors, corev1::PodTemplateSpec pod_t
 void validate_containers(FieldErrors& errors, const Path& path, corev1::PodSpec spec);
 void validate_pod_template(FieldErrors& errors, const Path& path,
                            corev1::PodTemplateSpec pod_template);
+// Whether the spec in a StatefulSet's template is validated, and not only when its pods are
+// created.
+inline constexpr Releases kValidatesStatefulPods = Releases::since(34);
+// All of validate_pod_template() but the spec.
+void validate_template_metadata(FieldErrors& errors, const Path& path,
+                                corev1::PodTemplateSpec pod_template);
 // The fields that the pod's operating system rules out, and Windows HostProcess containers.
 void validate_pod_os(FieldErrors& errors, const Path& path, corev1::PodSpec spec);
 // The annotations that Kubernetes interprets. `pod` is a Pod or a pod template.
@@ -201,7 +208,9 @@ void validate_profiles_match(FieldErrors& errors, const Path& path, corev1::PodT
 void warn_about_pod(FieldErrors& errors, const Path& path, corev1::PodTemplateSpec pod);
 // Parts of warn_about_pod() that other kinds need too.
 void warn_about_node_label(FieldErrors& errors, const Path& path, std::string_view label);
-// For an IP address or a CIDR that is valid, but ambiguous or not in its canonical form.
+// For an IP address or a CIDR that is valid, but ambiguous or not in its canonical form. Earlier
+// releases warn only about those of Services.
+inline constexpr Releases kWarnsAboutAllAddresses = Releases::since(33);
 void warn_about_address(FieldErrors& errors, const Path& path, std::string_view text);
 void warn_about_node_terms(FieldErrors& errors, const Path& path, corev1::NodeSelector selector);
 // `volume` is a Volume or a PersistentVolumeSpec.
@@ -230,6 +239,7 @@ struct KindRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(const Subject&);
   bool for_status = false;  // runs for the status and approval subresources, else for the rest
+  Releases releases = {};
 };
 using KindRules = std::initializer_list<KindRule>;
 extern const KindRules kPodRules;

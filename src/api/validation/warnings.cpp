@@ -3,7 +3,6 @@
 
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/api/version.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/discovery.hpp"
@@ -64,7 +63,10 @@ void warn_for_stateful_set(const Subject& s) {
     const auto resources = claim.spec().resources();
     warn_about_fractional_bytes(s.errors, path, resources.limits(), resources.requests());
   }
-  if (spec.revision_history_limit() < 0)
+}
+
+void warn_about_history_limit(const Subject& s) {
+  if (appsv1::StatefulSet(s.doc).spec().revision_history_limit() < 0)
     s.errors.warn("spec.revisionHistoryLimit: a negative value keeps all revisions; use 0 or more");
 }
 
@@ -125,8 +127,11 @@ void warn_for_network_policy(const Subject& s) {
     warn(elements(here, "to", rule.to()));
 }
 
-void warn_for_node(const Subject& s) {
+void warn_about_pod_ranges(const Subject& s) {
   warn_about_addresses(s.errors, elements("spec.podCIDRs", corev1::Node(s.doc).spec().pod_cidrs()));
+}
+
+void warn_for_node(const Subject& s) {
   if (!corev1::Node(s.doc).spec().external_id().empty())
     s.errors.warn("spec.externalID: deprecated and unused");
 }
@@ -145,8 +150,6 @@ void warn_for_secret(const Subject& s) {
 void warn_for_service(const Subject& s) {
   const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
   const bool is_external_name = spec.type() == corev1::ServiceType::kExternalName;
-  const bool headless = spec.cluster_ip() == "None";
-  const bool has_external_ips = spec.external_ips().is_set();
   warn_about_addresses(s.errors, elements("spec.clusterIPs", spec.cluster_ips()));
   warn_about_addresses(s.errors, elements("spec.externalIPs", spec.external_ips()));
   warn_about_addresses(
@@ -156,17 +159,30 @@ void warn_for_service(const Subject& s) {
     s.errors.warn(R"(spec.externalName is ignored when spec.type is not "ExternalName")");
   warn_about_annotation(s, "service.kubernetes.io/topology-aware-hints",
                         "service.kubernetes.io/topology-mode");
-  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose &&
-      release() >= Release{35})
-    s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
-  if (has_external_ips && is_external_name)
+  if (spec.external_ips().is_set() && is_external_name)
     s.errors.warn(R"(spec.externalIPs is ignored when spec.type is "ExternalName")");
-  else if (has_external_ips && !headless && release() >= Release{36})
+}
+
+void warn_about_prefer_close(const Subject& s) {
+  const auto distribution = corev1::Service(s.doc).spec().traffic_distribution();
+  if (distribution == corev1::TrafficDistribution::kPreferClose)
+    s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
+}
+
+void warn_about_external_ips(const Subject& s) {
+  const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
+  if (spec.external_ips().is_set() && spec.type() != corev1::ServiceType::kExternalName &&
+      spec.cluster_ip() != "None")
     s.errors.warn("spec.externalIPs is deprecated since v1.36");
-  if (!headless) return;
+}
+
+void warn_for_headless_service(const Subject& s) {
+  const corev1::ServiceSpec spec = corev1::Service(s.doc).spec();
+  if (spec.cluster_ip() != "None") return;
   if (!spec.load_balancer_ip().empty())
     s.errors.warn("spec.loadBalancerIP is ignored for headless services");
-  if (has_external_ips) s.errors.warn("spec.externalIPs is ignored for headless services");
+  if (spec.external_ips().is_set())
+    s.errors.warn("spec.externalIPs is ignored for headless services");
   if (spec.session_affinity() == corev1::ServiceAffinity::kClientIP)
     s.errors.warn("spec.SessionAffinity is ignored for headless services");
 }
@@ -244,12 +260,13 @@ void warn_for_csi_driver(const Subject& s) {
 
 void warn_for_resource_slice(const Subject& s) {
   const auto& driver = resourcev1::ResourceSlice(s.doc).spec().driver();
-  if (driver != lower(driver) && release() >= Release{35})
-    s.errors.warn("spec.driver: should be in lower case");
+  if (driver != lower(driver)) s.errors.warn("spec.driver: should be in lower case");
 }
 
+constexpr Releases kReservesStaticNames = Releases::since(36);
+
 void warn_for_admission_configuration(const Subject& s) {
-  if (object_meta(s.doc).name().ends_with(".static.k8s.io") && release() >= Release{36})
+  if (object_meta(s.doc).name().ends_with(".static.k8s.io"))
     s.errors.warn(
         R"(metadata.name: the suffix ".static.k8s.io" is reserved for configuration files)");
 }
@@ -275,39 +292,45 @@ const KindRules kWarningRules = {
     {"io.k8s.api.core.v1.PodTemplate", warn_for_pod_template},
     {"io.k8s.api.core.v1.PersistentVolume", warn_for_volume},
     {"io.k8s.api.core.v1.Node", warn_for_node},
+    {"io.k8s.api.core.v1.Node", warn_about_pod_ranges, false, kWarnsAboutAllAddresses},
     {"io.k8s.api.core.v1.Secret", warn_for_secret},
     {"io.k8s.api.core.v1.ReplicationController",
      warn_for_named_workload<corev1::ReplicationController>},
     {"io.k8s.api.apps.v1.Deployment", warn_for_named_workload<appsv1::Deployment>},
     {"io.k8s.api.apps.v1.ReplicaSet", warn_for_named_workload<appsv1::ReplicaSet>},
     {"io.k8s.api.apps.v1.StatefulSet", warn_for_stateful_set},
+    {"io.k8s.api.apps.v1.StatefulSet", warn_about_history_limit, false, Releases::since(33)},
     {"io.k8s.api.apps.v1.DaemonSet", warn_for_workload<appsv1::DaemonSet>},
     {"io.k8s.api.batch.v1.Job", warn_for_job},
     {"io.k8s.api.batch.v1.CronJob", warn_for_cron_job},
     {"io.k8s.api.core.v1.PersistentVolumeClaim", warn_for_claim},
     {"io.k8s.api.core.v1.Service", warn_for_service},
+    {"io.k8s.api.core.v1.Service", warn_about_prefer_close, false, Releases::since(35)},
+    {"io.k8s.api.core.v1.Service", warn_about_external_ips, false, Releases::since(36)},
+    {"io.k8s.api.core.v1.Service", warn_for_headless_service, false, Releases::since(34)},
     {"io.k8s.api.networking.v1.Ingress", warn_for_ingress},
-    {"io.k8s.api.networking.v1.NetworkPolicy", warn_for_network_policy},
+    {"io.k8s.api.networking.v1.NetworkPolicy", warn_for_network_policy, false,
+     kWarnsAboutAllAddresses},
     {"io.k8s.api.core.v1.ResourceQuota", warn_for_quota},
-    {"io.k8s.api.core.v1.ServiceAccount", warn_for_service_account},
+    {"io.k8s.api.core.v1.ServiceAccount", warn_for_service_account, false, Releases::since(32)},
     {"io.k8s.api.discovery.v1.EndpointSlice", warn_for_endpoint_slice},
     {"io.k8s.api.node.v1.RuntimeClass", warn_for_runtime_class},
     {"io.k8s.api.storage.v1.StorageClass", warn_for_storage_class},
     {"io.k8s.api.storage.v1.CSIStorageCapacity", warn_for_storage_capacity},
     {"io.k8s.api.storage.v1.CSIDriver", warn_for_csi_driver},
-    {"io.k8s.api.resource.v1.ResourceSlice", warn_for_resource_slice},
+    {"io.k8s.api.resource.v1.ResourceSlice", warn_for_resource_slice, false, Releases::since(35)},
     {"io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
     {"io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
     {"io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicy",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBinding",
-     warn_for_admission_configuration},
+     warn_for_admission_configuration, false, kReservesStaticNames},
 };
 
 }  // namespace skiff::api

@@ -59,17 +59,20 @@ void check_rolling_update(FieldErrors& errors, const Path& path,
   check_at_most_100_percent(errors, unavailable_path, rolling.max_unavailable(), unavailable);
 }
 
-// The pod template of a controller that keeps its pods running.
-void check_long_running_template(FieldErrors& errors, corev1::PodTemplateSpec pod_template,
-                                 std::string_view kind) {
-  validate_pod_template(errors, "spec.template", pod_template);
-  const corev1::PodSpec spec = pod_template.spec();
+void check_keeps_running(FieldErrors& errors, corev1::PodSpec spec, std::string_view kind) {
   if (!spec.restart_policy().empty())  // the schema requires it
     check_one_of(errors, "spec.template.spec.restartPolicy", spec.restart_policy().str(),
                  {"Always"});
   if (spec.has_active_deadline_seconds())
     errors.forbidden("spec.template.spec.activeDeadlineSeconds",
                      "activeDeadlineSeconds in " + std::string(kind) + " is not Supported");
+}
+
+// The pod template of a controller that keeps its pods running.
+void check_long_running_template(FieldErrors& errors, corev1::PodTemplateSpec pod_template,
+                                 std::string_view kind) {
+  validate_pod_template(errors, "spec.template", pod_template);
+  check_keeps_running(errors, pod_template.spec(), kind);
 }
 
 void check_deployment(const Subject& s) {
@@ -174,8 +177,11 @@ void check_daemon_set(const Subject& s) {
   check_at_most_100_percent(s.errors, path + ".maxSurge", rolling.max_surge(), surge);
 }
 
-void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
-                               appsv1::StatefulSetSpec before) {
+void check_stateful_set_update(const Subject& s) {
+  constexpr Releases kMutableHistoryLimit = Releases::since(33);
+  if (!s.old) return;
+  const appsv1::StatefulSetSpec now = appsv1::StatefulSet(s.doc).spec();
+  const appsv1::StatefulSetSpec before = appsv1::StatefulSet(*s.old).spec();
   // Reset the mutable fields; the result must equal the old spec.
   Document restored(now);
   restored.edit()
@@ -185,16 +191,18 @@ void check_stateful_set_update(FieldErrors& errors, appsv1::StatefulSetSpec now,
       .set_update_strategy(if_set(before.update_strategy()))
       .set_min_ready_seconds(omit_empty(before.min_ready_seconds()))
       .set_persistent_volume_claim_retention_policy(
-          if_set(before.persistent_volume_claim_retention_policy()))
-      .set_revision_history_limit(
-          if_set(before.has_revision_history_limit(), before.revision_history_limit()));
+          if_set(before.persistent_volume_claim_retention_policy()));
+  std::string names = "'replicas', 'ordinals', 'template', 'updateStrategy', ";
+  if (kMutableHistoryLimit.in_effect()) {
+    restored.edit().set_revision_history_limit(
+        if_set(before.has_revision_history_limit(), before.revision_history_limit()));
+    names += "'revisionHistoryLimit', ";
+  }
   if (*restored != before)
-    errors.forbidden("spec",
-                     "updates to statefulset spec for fields other than 'replicas', 'ordinals', "
-                     "'template', 'updateStrategy', 'revisionHistoryLimit', "
-                     "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are "
-                     "forbidden" +
-                         changed_fields("spec", restored.json(), before.json()));
+    s.errors.forbidden("spec", "updates to statefulset spec for fields other than " + names +
+                                   "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' "
+                                   "are forbidden" +
+                                   changed_fields("spec", restored.json(), before.json()));
 }
 
 // The effective pod template: each claim template becomes a volume, which replaces one of the same
@@ -231,13 +239,21 @@ void check_stateful_set(const Subject& s) {
     check_at_most_100_percent(s.errors, path, limit, amount);
   }
   check_workload_selector(s.errors, spec, "statefulset");
-  check_long_running_template(s.errors, *with_claim_volumes(spec), "StatefulSet");
+  validate_template_metadata(s.errors, "spec.template", spec.template_());
+  check_keeps_running(s.errors, spec.template_().spec(), "StatefulSet");
+}
+
+void check_stateful_set_templates(const Subject& s) {
+  const appsv1::StatefulSetSpec spec = appsv1::StatefulSet(s.doc).spec();
+  validate_pod_template(s.errors, "spec.template", *with_claim_volumes(spec));
   for (const auto& [here, claim] :
        elements("spec.volumeClaimTemplates", spec.volume_claim_templates()))
     validate_claim_spec(s.errors, child(here, "spec"), claim.spec());
-  if (!spec.service_name().empty() && !s.old)
-    check_text(s.errors, "spec.serviceName", spec.service_name(), dns1123_label_errors);
-  if (s.old) check_stateful_set_update(s.errors, spec, appsv1::StatefulSet(*s.old).spec());
+}
+
+void check_stateful_set_service(const Subject& s) {
+  const auto& name = appsv1::StatefulSet(s.doc).spec().service_name();
+  if (!s.old) check_optional_text(s.errors, "spec.serviceName", name, dns1123_label_errors);
 }
 
 void check_stateful_set_status(const Subject& s) {
@@ -278,6 +294,9 @@ const KindRules kWorkloadRules = {
      check_replica_set_status<corev1::ReplicationController>, true},
     {"io.k8s.api.apps.v1.DaemonSet", check_daemon_set},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set},
+    {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_templates, false, kValidatesStatefulPods},
+    {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_service, false, Releases::since(33)},
+    {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_update},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_status, true},
     {"io.k8s.api.apps.v1.Deployment", check_collision_count<appsv1::Deployment>, true},
     {"io.k8s.api.apps.v1.DaemonSet", check_collision_count<appsv1::DaemonSet>, true},

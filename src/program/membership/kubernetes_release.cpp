@@ -55,8 +55,12 @@ Result<std::map<std::string, Release>> releases_of_servers(const store::Store& s
 
 // A controller would create it again, so an administrator could not remove it as an obstacle.
 bool is_derived(const api::Resource& resource, const api::Value& doc) {
+  const auto metadata = api::object_meta(doc);
+  if (resource.is("networking.k8s.io", "servicecidrs")) return metadata.name() == "kubernetes";
+  if (resource.is("networking.k8s.io", "ipaddresses"))
+    return metadata.labels()["ipaddress.kubernetes.io/managed-by"] == "ipallocator.k8s.io";
   return resource.is("certificates.k8s.io", "clustertrustbundles") &&
-         api::object_meta(doc).name().starts_with("kubernetes.io:kube-apiserver-serving:");
+         metadata.name().starts_with("kubernetes.io:kube-apiserver-serving:");
 }
 
 // One line for each stored object that `target` could not serve as it is.

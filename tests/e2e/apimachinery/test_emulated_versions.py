@@ -14,7 +14,8 @@ from extensions import DEFINITIONS, crd, crd_version, establish
 from manifests import manifest
 from nodes import API_ONLY, Server
 
-MINORS = range(34, 38)
+MINORS = range(31, 38)
+EACH_MINOR = [pytest.param(minor, marks=[pytest.mark.full] * (minor in (32, 33))) for minor in MINORS]
 NS = "/namespaces/default/"
 BOX = {"name": "c", "image": "i"}
 EXIT = {"operator": "In", "values": [1]}
@@ -23,6 +24,10 @@ TEMPLATE = {"metadata": {"labels": LABELS}, "spec": {"containers": [BOX]}}
 TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}
 SLICE = {"driver": "d.io", "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}, "allNodes": True}
 KINDS = {
+    "/apis/networking.k8s.io/v1/ipaddresses": 33,
+    "/apis/networking.k8s.io/v1/servicecidrs": 33,
+    "/apis/resource.k8s.io/v1/resourceclaims": 34,
+    "/apis/storage.k8s.io/v1/volumeattributesclasses": 34,
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies": 36,
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings": 36,
     "/apis/certificates.k8s.io/v1/clustertrustbundles": 37,
@@ -59,7 +64,21 @@ def projection(**source):
 FILE_KEY = {"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "f", "key": "A"}}}
 EXTERNAL = {"type": "External", "external": {"metric": {"name": "m"}, "target": {"type": "Value", "value": "1"}}}
 HOST_BITS = {"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.1.2.3/8"}}]}]}
+JOB = {"template": {"spec": {"restartPolicy": "Never", "containers": [BOX]}}}
+NEAR = {"ports": [{"port": 80}], "trafficDistribution": "PreferSameNode"}
 FEATURES = [
+    pod("RelaxedEnvironmentVariableValidation", 32, "1st", {"env": [{"name": "1st"}]}),
+    Feature("JobManagedBy", 32, "batch/v1" + NS + "jobs", {**JOB, "managedBy": "a.io/b"}, "a.io/b"),
+    pod("UserNamespacesSupport", 33, "hostUsers", hostUsers=False),
+    pod("ProcMountType", 33, "Unmasked", {"securityContext": {"procMount": "Unmasked"}}, hostUsers=False),
+    pod("SupplementalGroupsPolicy", 33, "Strict", securityContext={"supplementalGroupsPolicy": "Strict"}),
+    pod("SELinuxChangePolicy", 33, "Recursive", securityContext={"seLinuxChangePolicy": "Recursive"}),
+    pod("RelaxedDNSSearchValidation", 33, "_a.io", dnsConfig={"searches": ["_a.io"]}),
+    pod("PodLifecycleSleepActionAllowZero", 33, "sleep", {"lifecycle": {"preStop": {"sleep": {"seconds": 0}}}}),
+    pod(None, 33, "resizePolicy", {"resizePolicy": [{"resourceName": "cpu", "restartPolicy": "NotRequired"}]}),
+    pod("PodLevelResources", 34, '"cpu": "3"', resources={"limits": {"cpu": "3"}}),
+    pod(None, 34, "resourceClaims", resourceClaims=[{"name": "c", "resourceClaimName": "c"}]),
+    Feature("PreferSameTrafficDistribution", 34, "v1" + NS + "services", NEAR, "PreferSameNode"),
     pod("HostnameOverride", 35, "hostnameOverride", hostnameOverride="h"),
     pod("ContainerRestartRules", 35, "Never", rules("Restart")),
     pod("RestartAllContainersOnContainerExits", 36, "RestartAllContainers", rules("RestartAllContainers")),
@@ -112,11 +131,15 @@ FEATURES = [
 
 
 def send(api, method, path, body=None):
-    """Returns the answer without its managedFields, or None if the request is refused as invalid."""
+    """Returns the answer without its managedFields, or None if the request is invalid or its resource does not exist."""
     path = ("/api/" if path.startswith("v1/") else "/apis/") + path
-    response = api.expect((200, 201, 422), method, path, body)
-    response["metadata"].pop("managedFields", None)
-    return None if response.get("code") == 422 else response
+    response = api.request(method, path, body)
+    assert response.status in (200, 201, 404, 422), response.text
+    if response.status >= 400:
+        return None
+    body = response.body
+    body["metadata"].pop("managedFields", None)
+    return body
 
 
 def has(api, feature):
@@ -146,8 +169,7 @@ def allow_user(api, name, *rules):
 
 
 def suspended_job(api, name):
-    template = {"spec": {"restartPolicy": "Never", "containers": [BOX]}}
-    return create(api, "batch/v1" + NS + "jobs", name, spec={"suspend": True, "template": template})
+    return create(api, "batch/v1" + NS + "jobs", name, spec={"suspend": True, **JOB})
 
 
 def can_resize_suspended_job(api):
@@ -208,6 +230,8 @@ def can_impersonate_for_one_verb(api):
 
 
 def reserving_needs_a_permission(api):
+    if not send(api, "GET", "resource.k8s.io/v1/resourceclaims"):
+        return False
     allow_user(api, "reserver", ("*", "resource.k8s.io", "resourceclaims/status"))
     path = "/apis/" + create(api, "resource.k8s.io/v1" + NS + "resourceclaims", "c", spec={}) + "/status"
     wait_for("the role", lambda: api.as_user("user").request("GET", path).status == 200)
@@ -242,6 +266,18 @@ def csi_node_has_status(api):
     return response.status == 200
 
 
+def can_lower_a_claims_request(api):
+    spec = lambda size: {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    path = create(api, "v1" + NS + "persistentvolumeclaims", "lowered", spec=spec("3Gi"))
+    assert send(api, "PATCH", path + "/status", {"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}})
+    return bool(send(api, "PATCH", path, {"spec": spec("2Gi")}))
+
+
+def keeps_the_observed_generation(api):
+    path = create(api, "v1" + NS + "pods", "observed", spec={"containers": [BOX]})
+    return "observedGeneration" in send(api, "PATCH", path + "/status", {"status": {"observedGeneration": 1}})["status"]
+
+
 # Gates that one write does not show: the function that tells whether each is on, and the version from which it is.
 BEHAVIORS = {
     "ClearingNominatedNodeNameAfterBinding": (binding_clears_the_nomination, 35),
@@ -252,6 +288,8 @@ BEHAVIORS = {
     "MutableCSINodeAllocatableCount": (can_change_volume_limit, 35),
     "MutablePodResourcesForSuspendedJobs": (can_resize_suspended_job, 36),
     "MutableSchedulingDirectivesForSuspendedJobs": (can_move_job_that_has_run, 36),
+    "PodObservedGenerationTracking": (keeps_the_observed_generation, 34),
+    "RecoverVolumeExpansionFailure": (can_lower_a_claims_request, 32),
     "PodTopologyLabelsAdmission": (binding_copies_the_zone, 35),
     "StrictIPCIDRValidation": (is_strict, 36),
 }
@@ -284,11 +322,11 @@ def start(api_server, pytestconfig, minor, newest):
 
 
 @pytest.mark.isolated
-@pytest.mark.parametrize("minor", MINORS)
+@pytest.mark.parametrize("minor", EACH_MINOR)
 def test_a_version_has_its_features_and_no_later_ones(start, minor, newest, either):
     api = start()
     version = api.expect(200, "GET", "/version")
-    assert version["emulationMinor"] == str(minor)
+    assert version.get("emulationMinor", version["minor"]) == str(minor)
     for path, since in KINDS.items():
         api.expect(200 if minor >= since else 404, "GET", path)
     assert not [feature.word for feature in FEATURES if has(api, feature) != (minor >= feature.since)]
@@ -314,12 +352,16 @@ def test_a_version_has_its_features_and_no_later_ones(start, minor, newest, eith
 
 
 @pytest.mark.isolated
-@pytest.mark.parametrize("minor", MINORS)
+@pytest.mark.parametrize("minor", EACH_MINOR)
 def test_gates_can_be_switched(start, minor):
     """Switches every gate that has the other value in that version, and is not locked there."""
     enabled = minor < 36
     switchable = {name: gate for name, gate in gate_table.read().items() if gate.support == "switchable"}
     names = [name for name, gate in switchable.items() if gate.state(minor) == ("off" if enabled else "on")]
+    if minor < 34:
+        names = [name for name in names if not name.startswith("DRA")]  # their API has no stable version
+    if minor >= 36:
+        names.remove("PodLevelResources")  # resizing them needs it
     if minor >= 37:
         names.remove("DRADeviceTaints")  # DeviceTaintRules need it
     api = start("--feature-gates=" + ",".join(f"{name}={str(enabled).lower()}" for name in names))
@@ -334,7 +376,8 @@ def test_gates_can_be_switched(start, minor):
 @pytest.mark.parametrize(
     "flags, message",
     [
-        ("--emulated-version 1.30", "expected a Kubernetes version from 1.31 to 1.37"),
+        ("--emulated-version 1.30", "skiff implements Kubernetes 1.31 to 1.37, but not 1.30"),
+        ("--emulated-version 1.33.2", "expected a Kubernetes version from 1.31 to 1.37, without a patch number"),
         ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
         ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
     ],

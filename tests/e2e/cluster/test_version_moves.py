@@ -1,12 +1,15 @@
-"""Two servers and an agent move from Kubernetes 1.34 up to 1.37, and down again once nothing prevents it."""
+"""Two servers and an agent move between versions of Kubernetes, and down only once nothing prevents it."""
 import pytest
 
 from clusters import NO_NODE, Cluster, create_eventually, http_status, named, status_of
 from common import wait_for
+from manifests import demo_pod, deployment, service
+from nodes import Server
 
 pytestmark = pytest.mark.isolated
 
 TEMPLATES = "/api/v1/namespaces/default/podtemplates"
+RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 RULES = "/apis/resource.k8s.io/v1/devicetaintrules"
 
 
@@ -62,6 +65,51 @@ def test_a_default_of_a_newer_version_does_not_prevent_later_moves_down():
     for minor in 36, 35:
         assert minor_of(a.restart(*at(minor))) == minor
         assert '"maxUnavailable":1' in a.api.text(sets + "/s")
+
+
+@pytest.mark.full
+def test_workloads_stay_as_they_are_from_1_31_to_1_34_and_back():
+    server = Server(*at(31)).start()
+    api = server.api.in_namespace("default")
+    api.create(deployment("web", container={"resources": {"requests": {"cpu": "10m"}}}))
+    api.create(service("web", "web", [{"port": 80}]))
+    api.wait_condition("deployment", "web", "Available")
+
+    def state():
+        [pod], [replica_set] = api.list("pods"), api.list("replicasets")
+        [container] = pod["status"]["containerStatuses"]
+        address = api.get("service", "web")["spec"]["clusterIP"]
+        return replica_set["metadata"]["uid"], pod["metadata"]["uid"], container["containerID"], address
+
+    before = state()
+    for step, minor in enumerate([32, 33, 34, 33, 32, 31], 1):
+        api = server.restart(*at(minor)).api.in_namespace("default")
+        # The write encodes the Deployment's template as this version does, but not that of its ReplicaSet.
+        generation = api.patch("deployment", "web", {"spec": {"revisionHistoryLimit": step}})["metadata"]["generation"]
+        api.wait("deployment", "web", lambda one: one["status"]["observedGeneration"] == generation)
+        assert state() == before, minor
+        if minor == 33:
+            api.wait("ipaddress", before[-1], bool)
+    assert "resource.k8s.io" not in server.log() and "failed to delete ResourceSlices" not in server.log()
+
+
+@pytest.mark.full
+def test_the_kubelet_corrects_a_status_of_which_1_33_drops_a_part():
+    api = Server(*at(33)).start().api.in_namespace("default")
+    api.create(demo_pod("p"))
+    assert "observedGeneration" not in api.wait_ready("p")["status"]
+    api.expect(200, "PATCH", api.path("pod", "p", subresource="status"), {"status": {"hostIP": None, "hostIPs": None}})
+    api.wait("pod", "p", lambda pod: "hostIP" in pod["status"])
+
+
+def test_objects_that_an_older_version_lacks_prevent_the_move():
+    a = Cluster(*NO_NODE, servers="a")["a"]
+    a.start(*at(33))
+    spec = {"hostUsers": False, "containers": [{"name": "c", "image": "i"}]}
+    create_eventually(a, TEMPLATES, named("t", template={"spec": spec}))
+    create_eventually(a, RANGES, named("more", spec={"cidrs": ["192.0.2.0/24"]}))
+    obstacles = "lacks: PodTemplate default/t (PodSpec.hostUsers), ServiceCIDR more (its kind does not exist); start"
+    assert obstacles in refused(a, 32)
 
 
 def join_at_the_clusters_version(cluster):

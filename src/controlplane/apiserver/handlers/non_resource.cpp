@@ -75,9 +75,12 @@ std::string version_json(const Options& options) {
   Value doc;
   const auto info = api::edit<api::serverversion::Info>(doc);
   info.set_major(major).set_minor(minor);
-  info.set_emulation_major(major).set_emulation_minor(minor);
-  info.set_min_compatibility_major(major).set_min_compatibility_minor(
-      fmt::to_string(parse_integer<int>(minor).value_or(1) - 1));
+  constexpr api::Releases kReportsEmulation = api::Releases::since(33);
+  if (kReportsEmulation.in_effect()) {
+    info.set_emulation_major(major).set_emulation_minor(minor);
+    info.set_min_compatibility_major(major).set_min_compatibility_minor(
+        fmt::to_string(parse_integer<int>(minor).value_or(1) - 1));
+  }
   info.set_git_version(options.git_version).set_git_commit("").set_git_tree_state("clean");
   // Builds are reproducible, so they have no date. Clients parse the field, as a date.
   info.set_build_date("1970-01-01T00:00:00Z");

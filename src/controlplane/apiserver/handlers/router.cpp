@@ -55,12 +55,31 @@ bool may_call_conversion_webhook(const Context& c) {
   return c.resource && c.resource->custom && c.resource->custom->conversion;
 }
 
+struct Deprecation {
+  std::string_view group, version, plural;
+  api::Releases releases;
+  std::string_view warning;
+};
+
+constexpr Deprecation kDeprecations[] = {
+    {"", "v1", "endpoints", api::Releases::since(33),
+     "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"},
+    {"flowcontrol.apiserver.k8s.io", "v1beta3", "flowschemas", api::Releases::until(31),
+     "flowcontrol.apiserver.k8s.io/v1beta3 FlowSchema is deprecated in v1.29+, unavailable in "
+     "v1.32+"},
+    {"flowcontrol.apiserver.k8s.io", "v1beta3", "prioritylevelconfigurations",
+     api::Releases::until(31),
+     "flowcontrol.apiserver.k8s.io/v1beta3 PriorityLevelConfiguration is deprecated in v1.29+, "
+     "unavailable in v1.32+"},
+};
+
 // Adds a warning if the API version is deprecated.
 void warn_about_deprecation(Context& c) {
   if (!c.resource) return;
-  if (c.resource->is("", "endpoints")) {
-    c.warnings.emplace_back(
-        "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
+  for (const Deprecation& d : kDeprecations) {
+    if (c.resource->is(d.group, d.plural) && c.resource->version == d.version &&
+        d.releases.in_effect())
+      c.warnings.emplace_back(d.warning);
   }
   if (!c.resource->custom) return;
   const std::string& warning = c.resource->custom->deprecation_warning;

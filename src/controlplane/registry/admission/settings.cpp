@@ -6,9 +6,11 @@
 #include <algorithm>
 #include <array>
 
+#include "core/admission_chain.hpp"
 #include "skiff/api/client/kubeconfig_users.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/lib/base/text.hpp"
 
 namespace skiff::registry {
@@ -21,6 +23,7 @@ using api::Value;
 struct PluginInfo {
   std::string_view name;
   bool enabled;
+  api::Releases releases = {};
 };
 
 // In the order of Plugin. A row without a name cannot be disabled.
@@ -53,11 +56,11 @@ constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlug
     {"CertificateSubjectRestriction", true},
     {"DefaultIngressClass", true},
     {"DenyServiceExternalIPs", false},
-    {"PodTopologyLabels", true},
-    {"NodeDeclaredFeatureValidator", true},
-    {"PodResizeValidator", true},
+    {"PodTopologyLabels", true, api::Releases::since(33)},
+    {"NodeDeclaredFeatureValidator", true, api::Releases::since(35)},
+    {"PodResizeValidator", true, api::Releases::since(36)},
     {"", true},  // extensions
-    {"MutatingAdmissionPolicy", true},
+    {"MutatingAdmissionPolicy", true, api::Releases::since(32)},
     {"MutatingAdmissionWebhook", true},
     {"ValidatingAdmissionPolicy", true},
     {"ValidatingAdmissionWebhook", true},
@@ -83,6 +86,10 @@ Result<void> set_enabled(const std::vector<std::string>& names, bool enabled, st
   for (const std::string& name : names) {
     if (std::ranges::find(kInactivePlugins, name) != std::end(kInactivePlugins)) continue;
     SKIFF_TRY(const std::size_t index, index_of(name, flag));
+    if (enabled && !kPlugins[index].releases.in_effect()) {
+      return bad_request(fmt::format("{}: Kubernetes {} has no admission plugin {}", flag,
+                                     api::release().text(), name));
+    }
     out.plugins.set(index, enabled);
   }
   return {};
@@ -260,6 +267,10 @@ Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, Admission
 }
 
 }  // namespace
+
+bool is_in_current_release(Plugin plugin) {
+  return kPlugins[static_cast<std::size_t>(plugin)].releases.in_effect();
+}
 
 std::vector<std::string> admission_plugin_names() {
   std::vector<std::string> names;

@@ -1,5 +1,6 @@
-// The RBAC bootstrap policy as a text table: Kubernetes v1.36's default roles for users, components
-// and controllers, followed by skiff's additions. Features add theirs as registry::Extensions.
+// The RBAC bootstrap policy as a text table: Kubernetes' default roles for users, components and
+// controllers, followed by skiff's additions. Features add theirs as registry::Extensions. skiff's
+// components are the same in every release, so their roles have the rules of v1.36 in all.
 //
 // A line that starts a role has its name, and "in NAMESPACE" for a Role. Each rule below it is
 // indented: VERBS GROUPS RESOURCES [NAMES], or VERBS URLS. Lists are separated by commas; "core" is
@@ -28,7 +29,7 @@ system:aggregate-to-edit
       pods/attach,pods/exec,pods/portforward,pods/proxy,replicationcontrollers,
       replicationcontrollers/scale,secrets,serviceaccounts,services,services/proxy
   create core pods/eviction,serviceaccounts/token
-  create,delete,deletecollection,patch,update core,events.k8s.io events
+  create,delete,deletecollection,patch,update core events
   create,delete,deletecollection,patch,update apps daemonsets,deployments,deployments/rollback,
       deployments/scale,replicasets,replicasets/scale,statefulsets,statefulsets/scale
   create,delete,deletecollection,patch,update autoscaling horizontalpodautoscalers
@@ -39,13 +40,12 @@ system:aggregate-to-edit
   create,delete,deletecollection,patch,update policy poddisruptionbudgets
   create,delete,deletecollection,patch,update networking.k8s.io ingresses,networkpolicies
   create,delete,deletecollection,get,list,patch,update,watch coordination.k8s.io leases
-  create,delete,deletecollection,patch,update resource.k8s.io resourceclaims,resourceclaimtemplates
 system:aggregate-to-view
   get,list,watch core bindings,configmaps,endpoints,limitranges,namespaces,namespaces/status,
       persistentvolumeclaims,persistentvolumeclaims/status,pods,pods/log,pods/status,
       replicationcontrollers,replicationcontrollers/scale,replicationcontrollers/status,
       resourcequotas,resourcequotas/status,serviceaccounts,services,services/status
-  get,list,watch core,events.k8s.io events
+  get,list,watch core events
   get,list,watch discovery.k8s.io endpointslices
   get,list,watch apps controllerrevisions,daemonsets,daemonsets/status,deployments,
       deployments/scale,deployments/status,replicasets,replicasets/scale,replicasets/status,
@@ -57,7 +57,6 @@ system:aggregate-to-view
       replicasets/status,replicationcontrollers/scale
   get,list,watch policy poddisruptionbudgets,poddisruptionbudgets/status
   get,list,watch networking.k8s.io ingresses,ingresses/status,networkpolicies
-  get,list,watch resource.k8s.io resourceclaims,resourceclaims/status,resourceclaimtemplates
 system:auth-delegator
   create authentication.k8s.io tokenreviews
   create authorization.k8s.io subjectaccessreviews
@@ -120,10 +119,9 @@ system:kube-scheduler
 system:kubelet-api-admin
   get,list,watch core nodes
   proxy core nodes
-  * core nodes/configz,nodes/healthz,nodes/log,nodes/metrics,nodes/pods,nodes/proxy,nodes/stats
+  * core nodes/log,nodes/metrics,nodes/proxy,nodes/stats
 system:monitoring
-  get /flagz,/healthz,/healthz/*,/livez,/livez/*,/metrics,/metrics/slis,/readyz,/readyz/*,/statusz
-  get core nodes/metrics
+  get /healthz,/healthz/*,/livez,/livez/*,/metrics,/metrics/slis,/readyz,/readyz/*
 system:node
   create authentication.k8s.io tokenreviews
   create authorization.k8s.io localsubjectaccessreviews,subjectaccessreviews
@@ -153,7 +151,6 @@ system:node-proxier
   list,watch core endpoints,services
   get,list,watch core nodes
   create,patch,update core,events.k8s.io events
-  list,watch networking.k8s.io servicecidrs
   list,watch discovery.k8s.io endpointslices
 system:persistent-volume-provisioner
   create,delete,get,list,watch core persistentvolumes
@@ -206,11 +203,6 @@ system:controller:deployment-controller
   update apps,extensions deployments/finalizers,deployments/status
   create,delete,get,list,patch,update,watch apps,extensions replicasets
   get,list,update,watch core pods
-  create,patch,update core,events.k8s.io events
-system:controller:device-taint-eviction-controller
-  delete,get,list,watch core pods
-  patch,update core pods/status
-  get,list,watch resource.k8s.io deviceclasses,resourceclaims,resourceslices
   create,patch,update core,events.k8s.io events
 system:controller:disruption-controller
   get,list,watch apps,extensions deployments,replicasets
@@ -306,13 +298,6 @@ system:controller:replication-controller
   update core replicationcontrollers/finalizers,replicationcontrollers/status
   create,delete,list,patch,watch core pods
   create,patch,update core,events.k8s.io events
-system:controller:resource-claim-controller
-  get,list,watch core pods
-  update core pods/finalizers
-  create,delete,get,list,watch resource.k8s.io resourceclaims
-  patch,update resource.k8s.io resourceclaims,resourceclaims/binding,resourceclaims/status
-  patch,update core pods/status
-  create,patch,update core,events.k8s.io events
 system:controller:resourcequota-controller
   list,watch * *
   update core resourcequotas/status
@@ -324,17 +309,8 @@ system:controller:route-controller
   list,watch core nodes
   patch core nodes/status
   create,patch,update core,events.k8s.io events
-system:controller:selinux-warning-controller
-  create,patch,update core,events.k8s.io events
-  get,list,watch core persistentvolumeclaims,persistentvolumes,pods
-  get,list,watch storage.k8s.io csidrivers
 system:controller:service-account-controller
   create core serviceaccounts
-  create,patch,update core,events.k8s.io events
-system:controller:service-cidrs-controller
-  get,list,patch,update,watch networking.k8s.io servicecidrs
-  patch,update networking.k8s.io servicecidrs/finalizers,servicecidrs/status
-  get,list,watch networking.k8s.io ipaddresses
   create,patch,update core,events.k8s.io events
 system:controller:service-controller
   get,list,watch core services
@@ -361,10 +337,6 @@ system:controller:validatingadmissionpolicy-status-controller
   get,list,watch admissionregistration.k8s.io validatingadmissionpolicies
   get,patch,update admissionregistration.k8s.io validatingadmissionpolicies/status
   create,patch,update core,events.k8s.io events
-system:controller:volumeattributesclass-protection-controller
-  get,list,watch core persistentvolumeclaims,persistentvolumes
-  get,list,update,watch storage.k8s.io volumeattributesclasses
-  create,patch,update core,events.k8s.io events
 system:controller:bootstrap-signer in kube-public
   get,list,watch core configmaps
   update core configmaps cluster-info
@@ -390,7 +362,56 @@ struct ReleaseRoles {
   std::string_view table;
 };
 
-inline constexpr ReleaseRoles kLaterRoles[] = {{{37}, R"(
+inline constexpr ReleaseRoles kLaterRoles[] = {{{33}, R"(
+system:kubelet-api-admin
+  * core nodes/configz,nodes/healthz,nodes/pods
+system:node-proxier
+  list,watch networking.k8s.io servicecidrs
+system:controller:selinux-warning-controller
+  create,patch,update core,events.k8s.io events
+  get,list,watch core persistentvolumeclaims,persistentvolumes,pods
+  get,list,watch storage.k8s.io csidrivers
+system:controller:service-cidrs-controller
+  get,list,patch,update,watch networking.k8s.io servicecidrs
+  patch,update networking.k8s.io servicecidrs/finalizers,servicecidrs/status
+  get,list,watch networking.k8s.io ipaddresses
+  create,patch,update core,events.k8s.io events
+)"},
+                                               {{34}, R"(
+system:aggregate-to-edit
+  create,delete,deletecollection,patch,update resource.k8s.io resourceclaims,resourceclaimtemplates
+system:aggregate-to-view
+  get,list,watch resource.k8s.io resourceclaims,resourceclaims/status,resourceclaimtemplates
+system:monitoring
+  get core nodes/metrics
+system:controller:device-taint-eviction-controller
+  delete,get,list,watch core pods
+  patch,update core pods/status
+  get,list,watch resource.k8s.io deviceclasses,resourceclaims,resourceslices
+  create,patch,update core,events.k8s.io events
+system:controller:resource-claim-controller
+  get,list,watch core pods
+  update core pods/finalizers
+  create,delete,get,list,watch resource.k8s.io resourceclaims
+  patch,update resource.k8s.io resourceclaims,resourceclaims/binding,resourceclaims/status
+  patch,update core pods/status
+  create,patch,update core,events.k8s.io events
+system:controller:volumeattributesclass-protection-controller
+  get,list,watch core persistentvolumeclaims,persistentvolumes
+  get,list,update,watch storage.k8s.io volumeattributesclasses
+  create,patch,update core,events.k8s.io events
+)"},
+                                               {{35}, R"(
+system:aggregate-to-edit
+  create,delete,deletecollection,patch,update events.k8s.io events
+system:aggregate-to-view
+  get,list,watch events.k8s.io events
+)"},
+                                               {{36}, R"(
+system:monitoring
+  get /flagz,/statusz
+)"},
+                                               {{37}, R"(
 system:cluster-trust-bundle-discovery
   get,list,watch certificates.k8s.io clustertrustbundles
 system:kube-scheduler

@@ -29,7 +29,7 @@ void AdmissionChain::assign(std::vector<PluginEntry> entries, const AdmissionSet
   plugins_.clear();
   node_restriction_ = nullptr;
   for (PluginEntry& entry : entries) {
-    if (!settings.has(entry.position)) continue;
+    if (!settings.has(entry.position) || !is_in_current_release(entry.position)) continue;
     if (entry.position == Plugin::node_restriction) node_restriction_ = entry.plugin.get();
     plugins_.push_back(std::move(entry.plugin));
   }

@@ -50,4 +50,7 @@ class AdmissionChain {
   AdmissionPlugin* node_restriction_ = nullptr;  // one of `plugins_`
 };
 
+// The chain leaves out a plugin that the current Kubernetes release lacks.
+bool is_in_current_release(Plugin plugin);
+
 }  // namespace skiff::registry

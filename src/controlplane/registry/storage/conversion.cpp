@@ -4,6 +4,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/editors/autoscaling_v2.hpp"
+#include "skiff/api/editors/flowcontrol.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "storage/corrupt_record.hpp"
@@ -245,6 +246,28 @@ void autoscaler_from_v1(Value& doc) {
   }
 }
 
+// In v1beta3, zero shares mean the default, unless the level has this annotation.
+constexpr std::string_view kZeroSharesAnnotation =
+    "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares";
+using PriorityLevel = api::flowcontrolv1::PriorityLevelConfiguration;
+
+bool has_zero_shares(PriorityLevel level) {
+  return level.spec().limited().has_nominal_concurrency_shares() &&
+         level.spec().limited().nominal_concurrency_shares() == 0;
+}
+
+// The caller sets the defaults of v1.
+void priority_level_from_beta(api::Editor<PriorityLevel> level) {
+  if (level.view().annotations().contains(kZeroSharesAnnotation))
+    level.metadata().annotations().erase(kZeroSharesAnnotation);
+  else if (has_zero_shares(level.view()))
+    level.spec().limited().clear_nominal_concurrency_shares();
+}
+
+void priority_level_to_beta(api::Editor<PriorityLevel> level) {
+  if (has_zero_shares(level.view())) level.metadata().annotations().set(kZeroSharesAnnotation, "");
+}
+
 // Returns a stored Event in events.k8s.io, or null if it is corrupt. Lists of Events are long, and
 // renaming needs no tree. The group omits the empty strings that core/v1 has.
 store::ItemPtr in_events_group(const store::Item& item) {
@@ -285,6 +308,8 @@ void to_stored(const api::Resource& served, Value& doc) {
     }
   } else if (served.is("autoscaling", "horizontalpodautoscalers")) {
     served.version == "v1" ? autoscaler_from_v1(doc) : autoscaler_to_v1(doc);
+  } else if (served.plural == PriorityLevel::kResource.resource) {
+    priority_level_from_beta(api::edit<PriorityLevel>(doc));
   }
   set_type(doc, keys::hub(served));
 }
@@ -298,6 +323,8 @@ void to_served(const api::Resource& served, Value& doc) {
     }
   } else if (served.is("autoscaling", "horizontalpodautoscalers")) {
     served.version == "v1" ? autoscaler_to_v1(doc) : autoscaler_from_v1(doc);
+  } else if (served.plural == PriorityLevel::kResource.resource) {
+    priority_level_to_beta(api::edit<PriorityLevel>(doc));
   }
   set_type(doc, served);
 }

@@ -1,6 +1,6 @@
 // Version conversion for kinds that are served under two group-versions but stored under one:
-// Events (core and events.k8s.io) and HorizontalPodAutoscalers (autoscaling/v1 and v2). Custom
-// objects are left as they are; see custom_versions.hpp.
+// Events (core and events.k8s.io), HorizontalPodAutoscalers (autoscaling/v1 and v2) and the kinds
+// of flow control (v1 and v1beta3). Custom objects are left as they are; see custom_versions.hpp.
 #pragma once
 
 #include "skiff/api/schema.hpp"

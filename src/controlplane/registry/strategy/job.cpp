@@ -1,6 +1,7 @@
 // The Job strategy: the generated selector, and the status changes that a Job's controller may make
 // (KEP-4368).
 #include "skiff/api/editors/batch.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -73,11 +74,13 @@ std::vector<StatusProblem> status_problems(Job job) {
   const auto is = [&](std::string_view type) { return api::is_condition_true(job.json(), type); };
   const JobStatus status = job.status();
   const bool complete = is("Complete"), failed = is("Failed"), finished = complete || failed;
+  const bool strict = api::feature_enabled("JobManagedBy");
+  reject_if(complete && !is("SuccessCriteriaMet") && (strict || job.spec().has_success_policy()),
+            "conditions", "Complete requires SuccessCriteriaMet");
+  reject_if(is("SuccessCriteriaMet") && (is("FailureTarget") || failed), "conditions",
+            "SuccessCriteriaMet excludes FailureTarget and Failed");
+  if (!strict) return out;
   reject_if(failed && !is("FailureTarget"), "conditions", "Failed requires FailureTarget");
-  reject_if(complete && !is("SuccessCriteriaMet"), "conditions",
-            "Complete requires SuccessCriteriaMet");
-  reject_if(is("SuccessCriteriaMet") && is("FailureTarget"), "conditions",
-            "SuccessCriteriaMet and FailureTarget exclude each other");
   reject_if(complete && !status.has_completion_time(), "completionTime", "for a Complete Job",
             Type::required);
   reject_if(status.has_completion_time() && status.completion_time() < status.start_time(),
@@ -105,6 +108,7 @@ void check_status_change(Job job, Job old, api::FieldErrors& errors) {
       errors.add("FieldValueInvalid", problem.field, "Invalid value: " + problem.message);
     }
   }
+  if (!api::feature_enabled("JobManagedBy")) return;
   const JobStatus now = job.status(), before = old.status();
   const auto spec = job.spec();
   const bool elastic = spec.completion_mode() == api::batchv1::CompletionMode::kIndexed &&

@@ -3,6 +3,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/lib/base/budget.hpp"
 #include "strategy/strategy.hpp"
 
@@ -33,6 +34,35 @@ std::optional<api::Document<corev1::AppArmorProfile>> apparmor_profile(
   return profile;
 }
 
+constexpr std::string_view kAppArmorPrefix = "container.apparmor.security.beta.kubernetes.io/";
+// For kubelets that read only the annotations.
+constexpr api::Releases kAnnotatesAppArmor = api::Releases::until(33);
+
+// The inverse of apparmor_profile(); empty for an unset or unknown type.
+std::string apparmor_annotation(corev1::AppArmorProfile profile) {
+  using Type = corev1::AppArmorProfileType;
+  if (profile.type() == Type::kRuntimeDefault) return "runtime/default";
+  if (profile.type() == Type::kUnconfined) return "unconfined";
+  const bool is_local = profile.type() == Type::kLocalhost && profile.has_localhost_profile();
+  return is_local ? "localhost/" + profile.localhost_profile() : "";
+}
+
+void annotate_apparmor_profiles(api::Editor<Pod> pod) {
+  const corev1::PodSpec spec = pod.view().spec();
+  const auto of_pod = spec.security_context().app_armor_profile();
+  std::map<std::string, std::string> added;
+  for (const auto list : {spec.init_containers(), spec.containers()}) {
+    for (const corev1::Container container : list) {
+      const auto own = container.security_context().app_armor_profile();
+      added.emplace(std::string(kAppArmorPrefix) + container.name(),
+                    apparmor_annotation(own.is_set() ? own : of_pod));
+    }
+  }
+  for (const auto& [key, text] : added)
+    if (!text.empty() && !pod.view().annotations().contains(key))
+      pod.metadata().annotations().set(key, text);
+}
+
 // Converts the deprecated AppArmor annotations to appArmorProfile fields (KEP-24).
 void convert_apparmor_annotations(Call& call, api::Editor<Pod> pod) {
   const auto spec = pod.spec();
@@ -41,8 +71,7 @@ void convert_apparmor_annotations(Call& call, api::Editor<Pod> pod) {
   std::set<std::string> converted;  // validation has yet to refuse a repeated name
   for (const auto list : {spec.init_containers(), spec.containers()}) {
     for (const auto container : list.items()) {
-      const std::string key =
-          "container.apparmor.security.beta.kubernetes.io/" + container.view().name();
+      const std::string key = std::string(kAppArmorPrefix) + container.view().name();
       if (!annotations.contains(key) || container.view().security_context().has_app_armor_profile())
         continue;
       if (!converted.insert(key).second) continue;
@@ -104,8 +133,9 @@ Result<void> merge_all_label_keys(api::Editor<Pod> pod) {
     merge_affinity_keys(spec.affinity().pod_affinity(), labels, bytes);
   if (affinity.has_pod_anti_affinity())
     merge_affinity_keys(spec.affinity().pod_anti_affinity(), labels, bytes);
-  for (const auto constraint : spec.topology_spread_constraints().items()) {
-    merge_label_keys(constraint, constraint.view().match_label_keys(), "In", labels, bytes);
+  if (api::feature_enabled("MatchLabelKeysInPodTopologySpreadSelectorMerge")) {
+    for (const auto constraint : spec.topology_spread_constraints().items())
+      merge_label_keys(constraint, constraint.view().match_label_keys(), "In", labels, bytes);
   }
   if (!bytes.exceeded()) return {};
   return Error{Code::too_large,
@@ -186,9 +216,9 @@ Result<void> on_create(Call& call, Value& doc) {
   const auto pod = api::edit<Pod>(doc);
   SKIFF_CHECK(merge_all_label_keys(pod));
   complete_pod_resources(pod);
-  if (!pod.view().annotations().empty() &&
-      pod.view().spec().os().name() != corev1::OSName::kWindows) {
-    convert_apparmor_annotations(call, pod);
+  if (pod.view().spec().os().name() != corev1::OSName::kWindows) {
+    if (!pod.view().annotations().empty()) convert_apparmor_annotations(call, pod);
+    if (kAnnotatesAppArmor.in_effect()) annotate_apparmor_profiles(pod);
   }
   api::Document<corev1::PodStatus> status;
   status.edit().set_phase("Pending");

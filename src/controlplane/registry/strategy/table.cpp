@@ -9,6 +9,7 @@
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/wellknown/network_policy_support.hpp"
 #include "skiff/api/wellknown/upstream_nodes.hpp"
@@ -232,7 +233,16 @@ void default_template_generation(Value& doc) {
     set_template_generation(doc, 0);
 }
 
+Result<void> check_template_generation(const Value& doc) {
+  const auto annotations = api::object_meta(doc).annotations();
+  if (!annotations.contains(kTemplateGeneration) ||
+      parse_integer<std::int64_t>(annotations[kTemplateGeneration]))
+    return {};
+  return bad_request(fmt::format("the annotation {} must be an integer", kTemplateGeneration));
+}
+
 Result<void> daemon_set_create(Call&, Value& doc) {
+  SKIFF_CHECK(check_template_generation(doc));
   const auto& text = api::object_meta(doc).annotations()[kTemplateGeneration];
   if (parse_integer<std::int64_t>(text).value_or(0) < 1) set_template_generation(doc, 1);
   return {};
@@ -240,6 +250,8 @@ Result<void> daemon_set_create(Call&, Value& doc) {
 
 Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
   const auto& text = api::object_meta(old).annotations()[kTemplateGeneration];
+  if (api::object_meta(doc).annotations()[kTemplateGeneration] != text)
+    SKIFF_CHECK(check_template_generation(doc));
   using api::appsv1::DaemonSet;
   const std::int64_t generation = parse_integer<std::int64_t>(text).value_or(0);
   const bool changed = DaemonSet(doc).spec().template_() != DaemonSet(old).spec().template_();
@@ -306,7 +318,9 @@ Strategy& with_status(StrategyTable& rows, std::string_view group, std::string_v
 }
 
 void add_core(StrategyTable& rows) {
-  Strategy& pod = with_generation(rows, "", "pods");
+  constexpr api::Releases kPodsHaveGeneration = api::Releases::since(33);
+  Strategy& pod = row(rows, "", "pods");
+  pod.has_generation = kPodsHaveGeneration.in_effect();
   pod.returns_deleted = true;
   pod.on_create = pods::on_create;
   pod.on_status = pods::on_status;

@@ -18,7 +18,8 @@ namespace {
 
 // Before 1.36, upstream's list for three kinds did not match what it resets.
 bool status_ignores_metadata(const api::Resource& r) {
-  if (api::release() >= api::Release{36}) return status_preserves_metadata(r);
+  constexpr api::Releases kResetsMetadataOfAllKinds = api::Releases::since(36);
+  if (kResetsMetadataOfAllKinds.in_effect()) return status_preserves_metadata(r);
   if (r.custom || r.is("networking.k8s.io", "servicecidrs")) return false;
   return status_preserves_metadata(r) || r.is("apiextensions.k8s.io", "customresourcedefinitions");
 }

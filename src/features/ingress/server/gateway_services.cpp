@@ -4,6 +4,7 @@
 #include "skiff/api/controller/helpers.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/discovery.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/lib/pki/keys.hpp"
@@ -107,7 +108,8 @@ Document<GatewaySlice> desired_slice(const Ptr<corev1::Service>& service, std::u
     endpoint.addresses().add(address.address());
     endpoint.conditions().set_ready(true);
     endpoint.set_node_name(node->name());
-    endpoint.hints().for_nodes().add().set_name(node->name());  // clients use their own node
+    if (api::feature_enabled("PreferSameTrafficDistribution"))  // clients use their own node
+      endpoint.hints().for_nodes().add().set_name(node->name());
   }
   return out;
 }

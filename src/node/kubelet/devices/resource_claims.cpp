@@ -466,7 +466,9 @@ Task<Result<void>> DraManager::delete_slices(std::string driver) {
   options.field_selector = "spec.nodeName=" + options_.node_name;
   if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;
   const client::Resource<resourcev1::ResourceSlice> resource(client_);
-  SKIFF_CO_TRY(const auto slices, co_await resource.list("", options));
+  auto listed = co_await resource.list("", options);
+  if (!listed && listed.error().code == Code::not_found) co_return Result<void>();  // before 1.34
+  SKIFF_CO_TRY(const auto slices, std::move(listed));
   for (const auto& slice : slices.items) {
     SKIFF_CO_CHECK(ignore_error(Code::not_found, co_await resource.remove(slice)));
   }
