@@ -338,7 +338,7 @@ Task<void> ClusterApi::measure_readiness(cmdutil::ClusterStatus* report) {
   for (cmdutil::ServerStatus& member : report->servers) {
     if (member.name == options_.node_name) {
       if (!own) mark_unhealthy(&member, "not ready: " + own.error().message);
-    } else if (member.healthy) {
+    } else {
       others.push_back(&member);
       addresses.push_back(member.address);
     }
@@ -349,9 +349,15 @@ Task<void> ClusterApi::measure_readiness(cmdutil::ClusterStatus* report) {
   const std::vector<joining::Readiness> results =
       co_await joining::probe_servers(&client, std::move(addresses), query);
   for (std::size_t i = 0; i < others.size(); ++i) {
-    if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
+    cmdutil::ServerStatus* member = others[i];
+    if (member->healthy) {
+      if (!results[i].ready()) mark_unhealthy(member, results[i].cause);
+    } else if (results[i].state == joining::Readiness::State::not_ready) {
+      // Only that server knows the cause, such as a stalled disk.
+      member->error += (member->error.empty() ? "" : "; ") + results[i].cause;
+    }
   }
-  if (!own && std::ranges::none_of(results, &joining::Readiness::ready)) report->quorum = false;
+  if (!own && std::ranges::none_of(others, &cmdutil::ServerStatus::healthy)) report->quorum = false;
 }
 
 Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request) {

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import loop_disks
+from api import ApiError
 from clusters import NO_NODE, Cluster, http_status, wait_for_status
 from common import run, wait_equal, wait_for
 from manifests import manifest
@@ -84,11 +85,14 @@ def test_other_servers_take_over(tmp_path, role):
     failing = leader if role == "leader" else cluster.others(leader)[0]
     other = cluster.others(failing)[0]
     other.api.create(lease("leader"))
+    holders = map(str, range(10_000))
+
+    def is_renewed():
+        with contextlib.suppress(ApiError):  # while the leadership moves
+            return renew(other.api, next(holders))
+
     with stalled(failing):
-        holders = map(str, range(10_000))
-        wait_for(
-            "a failing /readyz", lambda: renew(other.api, next(holders)) and http_status(failing, "/readyz") != 200
-        )
+        wait_for("a failing /readyz", lambda: is_renewed() and http_status(failing, "/readyz") != 200)
         wait_for_status(other, f"server {failing.name} is unhealthy: .*disk")
-        assert renew(other.api, "last")
+        wait_for("a renewal", is_renewed)
     wait_equal(lambda: http_status(failing, "/readyz"), 200)
