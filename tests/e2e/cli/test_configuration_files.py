@@ -114,6 +114,7 @@ def server():
     (server.data / "manifests/wide.YAML").write_text(config_map("wide"), encoding="utf-16")
     return server.start(
         f"--config={server.files}/config.yaml",
+        f"--write-kubeconfig={server.files}/kubeconfig",  # a mode alone selects a file in /etc
         f"--admission-control-config-file={server.files}/admission.yaml",
         f"--audit-policy-file={server.files}/audit.yaml",
         f"--token-auth-file={server.files}/tokens.csv",
