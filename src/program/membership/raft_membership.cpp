@@ -5,6 +5,7 @@
 #include "skiff/api/record.hpp"
 #include "skiff/lib/base/memory.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/version.hpp"
 #include "skiff/program/joining/shared_token.hpp"
@@ -254,6 +255,7 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o
   SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
   o.id = me_.id;
   o.address = node_.own_url();
+  o.seed = trim(options_.join.server, "/");
   me_.only_member = is_only_member(node_.data_dir);  // see confirm_only_member()
   // After a salvage or a restore, the only member begins a new log.
   const bool joins = me_.joined_existing && !me_.only_member;

@@ -180,12 +180,17 @@ class RaftLogImpl final : public RaftLog, public store::ErasableLog {
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> transfer_and_wait(Id to);
-  void update_addresses_when_due();
-  Task<void> update_addresses();
-  Servers with_current_addresses() const;
   void members_changed();
   std::string local_failure() const;
   PeerStatus peer_status(const Server& server) const;
+
+  // raft_addresses.cpp
+  void update_addresses_when_due();
+  Task<void> update_addresses();
+  Servers with_current_addresses() const;
+  std::string move_advice() const;  // "" unless this server has moved and has no leader
+  void send_through_others(Id to, const std::string& frame);
+  bool pass_on(const FrameHeader& header, const std::string& frame);
 
   // raft_snapshots.cpp
   void start_snapshot(Id to, Index wanted);

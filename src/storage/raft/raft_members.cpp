@@ -1,6 +1,4 @@
 // Raft membership changes, leadership transfer and status.
-#include <set>
-
 #include "raft_log.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -32,41 +30,6 @@ void RaftLogImpl::members_changed() {
   }
   change_signal_.notify_all();
   status_signal_.notify_all();
-}
-
-// --- Address changes. Every frame carries its sender's address, and messages go to that address,
-// so a moved server needs no quorum to reconnect. The leader then updates the configuration.
-
-// Returns the configuration unchanged if two servers would have the same address.
-Servers RaftLogImpl::with_current_addresses() const {
-  Servers all = core_.servers();
-  std::set<std::string> addresses;
-  for (Server& server : all) {
-    server.address = find(server.id)->address;
-    if (!addresses.insert(server.address).second) return core_.servers();
-  }
-  return all;
-}
-
-void RaftLogImpl::update_addresses_when_due() {
-  constexpr Duration kInterval = 1s;
-  const TimePoint now = env_.clock->now();
-  if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::leader) return;
-  next_address_check_ = now + kInterval;
-  if (with_current_addresses() != core_.servers())
-    tasks_.spawn("raft addresses", update_addresses());
-}
-
-Task<void> RaftLogImpl::update_addresses() {
-  if (leader_role() != LeaderRole::leader) co_return;
-  Server none;
-  const Result<void> updated =
-      co_await change_as_leader(ChangeType::update_address, std::move(none));
-  if (updated) {
-    log::info("raft", "updated the address of a server that has moved");
-  } else {
-    throttled_log_("addresses", "failed to update a server's address", updated.error());
-  }
 }
 
 // --- Changes. One at a time, and each is committed before the next begins.
@@ -425,6 +388,8 @@ RaftStatus RaftLogImpl::status() const {
     out.failure = comparing ? "waiting for a majority of the servers to verify this server's data"
                             : "a majority of the servers cannot be reached";
   }
+  if (const std::string advice = move_advice(); !advice.empty() && !out.failure.empty())
+    out.failure += "; " + advice;
   for (const Server& server : core_.servers()) out.servers.push_back(peer_status(server));
   return out;
 }

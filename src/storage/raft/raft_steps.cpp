@@ -144,7 +144,9 @@ void RaftLogImpl::send_frame_to(FrameType type, const Server& to, std::string_vi
   header.from = options_.id;
   header.to = to.id;
   header.address = options_.address;
-  outbox_.send(to, make_frame(header, payload));
+  std::string frame = make_frame(header, payload);
+  send_through_others(to.id, frame);
+  outbox_.send(to, std::move(frame));
 }
 
 void RaftLogImpl::state_changed() {
@@ -359,7 +361,7 @@ void RaftLogImpl::receive(std::string bytes) {
     throttled_log_("frame", "received an invalid Raft frame", frame.error());
     return;
   }
-  if (!accept_frame(frame->header)) return;
+  if (pass_on(frame->header, bytes) || !accept_frame(frame->header)) return;
   peers_.record_contact(frame->header.from, frame->header.address, env_.clock->now());
   receive_frame(frame->header, frame->payload);
   after_event();

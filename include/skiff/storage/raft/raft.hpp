@@ -200,6 +200,8 @@ enum class Overruled : std::uint8_t {
 struct RaftOptions {
   Id id = 0;
   std::string address;
+  // The address of any other member, or "". A server that has moved asks it to pass messages on.
+  std::string seed;
   Start start = Start::bootstrap;
   bool only_member = false;           // counts only if the entries have lost their configuration
   std::unique_ptr<store::Log> inner;  // for example SQLite with Durability::relaxed
