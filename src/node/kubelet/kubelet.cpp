@@ -10,6 +10,7 @@
 #include "node/node.hpp"
 #include "node/oom_watcher.hpp"
 #include "plugin_handlers.hpp"
+#include "pod/adoption.hpp"
 #include "pod/host_shutdown.hpp"
 #include "pod/static_pods.hpp"
 #include "pod/terminal_state.hpp"
@@ -57,7 +58,7 @@ class Kubelet::Impl {
         node_(env, client, runtime, images, events_, options_),
         allocations_(node_.allocatable()),
         eviction_(
-            env, options_, runtime, images, local_volumes_, node_, pressures_,
+            env, options_, runtime, images, local_volumes_, node_, pressures_, informers,
             [this] { return workers(); }, [this] { return finished_pods(); }),
         probes_(env, probe_client_options()),
         services_(informers),
@@ -129,10 +130,9 @@ class Kubelet::Impl {
       worker_tasks_.spawn("kubelet socket", retry(start_pod_resources));
     }
     // Driver manifests mount these with the hostPath type Directory.
-    for (const char* name : {"/pods", "/plugins"}) {
-      std::error_code ec;
+    std::error_code ec;
+    for (const char* name : {"/pods", "/plugins"})
       std::filesystem::create_directories(options_.root_dir + name, ec);
-    }
     objects_.on_change([this](const std::string& uid) { request_sync(uid); });
     allocations_.on_capacity([this](const std::string& uid) {
       const auto it = workers_.find(uid);
@@ -260,7 +260,7 @@ class Kubelet::Impl {
   Task<void> run(TaskGroup* group) {
     group->spawn("node registration", register_node(group));
     co_await race(wait_registered(), env_.clock->sleep_for(kApiTimeout));
-    if (options_.autonomous) start_plugins(group);  // pods need their CSI drivers offline too
+    if (options_.has_offline_cache) start_plugins(group);  // pods need their CSI drivers too
     group->spawn("runtime events", watch_runtime());
     group->spawn("clock steps", watch_clock());
     const auto report_oom = std::bind_front(&NodeReporter::event, &node_, "Warning", "SystemOOM");
@@ -275,9 +275,11 @@ class Kubelet::Impl {
     if (synced) co_await start_api_pods();
     static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
     group->spawn("eviction", eviction_.run(group));
-    if (synced) co_return;
-    co_await wait_synced();
-    co_await start_api_pods();
+    if (!synced) {
+      co_await wait_synced();
+      co_await start_api_pods();
+    }
+    if (held_events_) co_await replace_cached_pods();
   }
 
   Task<void> register_node(TaskGroup* group) {
@@ -309,14 +311,12 @@ class Kubelet::Impl {
 
   Task<void> start_api_pods() {
     const std::vector<PodPtr> adopted = all_pods();
-    co_await adopt(false);
-    pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
-      if (now && !has_usable_names(*now)) {
-        log::error("kubelet", "ignoring a pod with invalid names",
-                   {{"pod", now->key().to_string()}});
-      }
-      on_pod(old, now && gets_worker(*now) ? now : nullptr);
-    });
+    // A pod that the offline cache lacks may still exist, so nothing is removed yet.
+    const bool from_cache = options_.has_offline_cache && !pod_informer_.reached(1);
+    if (from_cache) adopt_sandboxes(false);
+    if (!from_cache) co_await adopt(false);
+    pods_.add_handler(std::bind_front(&Impl::on_api_pod, this));
+    if (from_cache) held_events_.emplace();
     // The handler gets no event for pods that were deleted during the adoption.
     for (const PodPtr& pod : adopted) {
       const PodPtr cached = pods_.get(pod->key());
@@ -325,6 +325,23 @@ class Kubelet::Impl {
       on_pod(pod, nullptr);
     }
     api_.mark_pods_adopted();
+  }
+
+  void on_api_pod(const PodPtr& old, const PodPtr& now) {
+    if (held_events_) return held_events_->push_back({old, now});
+    if (now && !has_usable_names(*now))
+      log::error("kubelet", "ignoring a pod with invalid names", {{"pod", now->key().to_string()}});
+    on_pod(old, now && gets_worker(*now) ? now : nullptr);
+  }
+
+  // Waits for the first list from the API, and completes the adoption.
+  Task<void> replace_cached_pods() {
+    pod_informer_.on_progress([this] { pods_listed_.notify_all(); });
+    while (!pod_informer_.reached(1)) co_await pods_listed_.wait();
+    co_await adopt(false);
+    const auto events = *std::exchange(held_events_, std::nullopt);
+    for (const auto& [old, now] : events) on_api_pod(old, now);
+    for (const auto& worker : workers()) start_worker(worker->pod());
   }
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
@@ -343,29 +360,23 @@ class Kubelet::Impl {
     co_await node_.report();
   }
 
+  // Returns the sandboxes that belong to no pod.
+  std::vector<std::string> adopt_sandboxes(bool static_pods) {
+    auto is_due = [&](auto& id) { return is_static_uid(id) == static_pods && !started_.count(id); };
+    const auto worker_of = std::bind_front(&Impl::ensure_worker, this);
+    return assign_sandboxes(runtime_, all_pods(), is_due, worker_of);
+  }
+
   // Assigns the state left by a previous kubelet to its pods, and removes orphans: either for the
   // static pods or for the others.
   Task<void> adopt(bool static_pods) {
-    std::map<std::string, PodPtr> known;
-    for (const PodPtr& pod : all_pods()) known[pod->uid()] = pod;
+    std::set<std::string> known = started_;
+    for (const PodPtr& pod : all_pods()) known.insert(pod->uid());
     const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
-    std::vector<std::string> orphans;
-    for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
-      if (!selected(sandbox.config.uid)) continue;
-      const auto pod = known.find(sandbox.config.uid);
-      if (pod == known.end()) {
-        orphans.push_back(sandbox.id);
-        continue;
-      }
-      std::vector<runtime::ContainerStatus> containers;
-      for (runtime::ContainerStatus& c : runtime_.list_containers()) {
-        if (c.sandbox_id == sandbox.id) containers.push_back(std::move(c));
-      }
-      ensure_worker(pod->second).adopt(sandbox, containers);
-    }
     // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
-    co_await race(remove_orphans(std::move(orphans)), env_.clock->sleep_for(kOrphanTimeout));
-    const std::set<std::string> with_leftovers = co_await pods_with_leftovers();
+    co_await race(remove_orphans(adopt_sandboxes(static_pods)),
+                  env_.clock->sleep_for(kOrphanTimeout));
+    const std::set<std::string> with_leftovers = co_await pods_with_leftovers(&context_);
     for (const std::string& uid : with_leftovers) {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
@@ -394,16 +405,6 @@ class Kubelet::Impl {
     for (const PodPtr& pod : finished_pods()) {
       if (unreleased.contains(pod->uid())) ensure_worker(pod);
     }
-  }
-
-  Task<std::set<std::string>> pods_with_leftovers() {
-    std::set<std::string> uids = co_await volumes_.pods_with_directories();
-    const std::vector<std::string> ended = co_await env_.blocking->run(
-        [&root = options_.root_dir] { return pods_with_terminal_state(root); });
-    uids.insert(ended.begin(), ended.end());
-    uids.merge(dra_.pods());
-    for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
-    co_return uids;
   }
 
   PodWorker& ensure_worker(const PodPtr& pod) {
@@ -567,9 +568,11 @@ class Kubelet::Impl {
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
   std::set<std::string> started_;     // pods whose run_worker() has not returned
   std::set<std::string> finalizing_;  // pods that only their finalizers keep
+  // While the pods are those of the offline cache: the changes since then, as (old, now).
+  std::optional<std::vector<std::pair<PodPtr, PodPtr>>> held_events_;
   bool registered_ = false;
   bool plugins_started_ = false;
-  Signal registration_;
+  Signal registration_, pods_listed_{env_.executor};
   TaskGroup worker_tasks_;
 };
 

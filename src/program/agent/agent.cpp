@@ -5,7 +5,6 @@
 #include <filesystem>
 
 #include "kubeconfig_connection.hpp"
-#include "offline_client.hpp"
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/views/server.hpp"
@@ -15,13 +14,13 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/program/agent/addresses.hpp"
+#include "skiff/program/agent/offline_cache.hpp"
 #include "skiff/program/agent/server_connection.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/daemon/heap_maintenance.hpp"
-#include "skiff/program/daemon/kept_files.hpp"
 #include "skiff/program/daemon/process.hpp"
 #include "skiff/program/daemon/process_metrics.hpp"
 #include "skiff/program/daemon/protected_files.hpp"
@@ -168,11 +167,7 @@ class Agent {
     protected_files_.adopt_after_start();
     scrubber_->add(protected_files_.row());
     worker_->add_scrubbed_files(*scrubber_);
-    if (offline_store_) {
-      scrubber_->add({.name = OfflineStore::kName,
-                      .check = [this](daemon::CheckScope) { return offline_store_->scrub(); },
-                      .is_slow = true});
-    }
+    if (cache_) scrubber_->add(cache_->scrubbed_files());
     worker_->problems().add_list([this](auto& list) { scrubber_->append_warnings(list); });
     supervise(env_, "scrubber", tasks_,
               [this](TaskGroup& group) { group.spawn("scrubber", scrubber_->run()); });
@@ -190,14 +185,10 @@ class Agent {
     SKIFF_CO_CHECK(open_offline_cache());
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = &connection_->client();
-    if (options_.worker.kubelet.autonomous) pods_client = offline_client_;
+    if (options_.worker.kubelet.autonomous) pods_client = &cache_->client();
     worker_ = &exits_.make<Worker>(env_, exits_, node_, worker_options(), addresses_, *pods_client,
-                                   offline_client_);
-    worker_->problems().add_source([this]() -> NodeProblems::Problem {
-      if (!offline_store_->failing()) return {};
-      return {"failed to write the offline cache, so pods may not start without a server",
-              "free disk space in " + node_.data_dir + ", and see the log"};
-    });
+                                   &cache_->client());
+    worker_->problems().add_source([this] { return cache_->problem(); });
     SKIFF_CO_CHECK(co_await start_worker());
     connection_->start(tasks_, node_.cluster.cluster_cidr,
                        [this] { worker_->set_identity(worker_identity()); });
@@ -227,10 +218,7 @@ class Agent {
     supervision_.begin_run();
     supervision_.start(tasks_, client, true);
     while (supervision_.is_api_only()) co_await clock_.sleep_for(1h);  // until run() ends this
-    if (offline_client_) {
-      supervise(env_, "offline-cache", tasks_,
-                [this](TaskGroup& group) { offline_client_->start(group); });
-    }
+    if (cache_) cache_->start(tasks_);
     supervise(env_, "cluster-release", tasks_, [this, &client](TaskGroup& group) {
       group.spawn("cluster release", follow_cluster_release(env_, &client));
     });
@@ -256,22 +244,12 @@ class Agent {
       SKIFF_CHECK(read_root_keys());
     }
     SKIFF_TRY(const auto keys, keyring_->get_or_generate_root_keys(random_));
-    offline_store_ = &exits_.make<OfflineStore>(env_, node_.data_dir + "/offline", keys,
-                                                options_.worker.kubelet.autonomous);
-    offline_store_->on_damage([dir = node_.data_dir](const auto& path, const std::string& what) {
-      daemon::report_repair(dir, OfflineStore::kName,
-                            what + daemon::keep_damaged_file(dir, path, OfflineStore::kName));
-    });
-    offline_store_->on_unknown_key([dir = node_.data_dir, is_reported = false](
-                                       const auto& path, const std::string& what) mutable {
-      const auto kept = daemon::keep_file(dir, OfflineStore::kName, path, daemon::Kept::replaced);
-      if (kept && !std::exchange(is_reported, true))
-        daemon::report_change(dir, OfflineStore::kName, what, *kept);
-    });
-    offline_store_->load();
-    exits_.defer_task("the offline cache", [this] { return offline_store_->flush(); });
-    offline_client_ =
-        &exits_.make<OfflineClient>(env_, connection_->client(), *offline_store_, node_.node_name);
+    const CachedPods pods =
+        options_.worker.kubelet.autonomous ? CachedPods::autonomous : CachedPods::for_network;
+    cache_ = &exits_.make<OfflineCache>(
+        env_, connection_->client(), daemon::RootKeyring(keys, keyring_->origin()),
+        OfflineCache::Options{node_.data_dir, node_.node_name, pods});
+    exits_.defer_task("the offline cache", [this] { return cache_->flush(); });
     return {};
   }
 
@@ -301,6 +279,7 @@ class Agent {
 
   WorkerOptions worker_options() const {
     WorkerOptions out = options_.worker;
+    out.kubelet.has_offline_cache = out.kubelet.autonomous;
     out.kubelet.zpages =
         std::make_shared<daemon::ZPages>(&clock_, daemon::ZPages::Component::kubelet, [this] {
           AgentOptions shown = options_;
@@ -337,8 +316,7 @@ class Agent {
   daemon::Scrubber* scrubber_ = nullptr;
   ServerConnection* connection_ = nullptr;
   KubeconfigConnection* kubeconfig_ = nullptr;  // used in place of connection_
-  OfflineStore* offline_store_ = nullptr;
-  OfflineClient* offline_client_ = nullptr;
+  OfflineCache* cache_ = nullptr;
   Worker* worker_ = nullptr;
 };
 

@@ -15,6 +15,7 @@ using Verb = CachedResponse::Verb;
 
 constexpr Duration kFallbackTimeout = 5s;
 constexpr Duration kProbePeriod = 2s;
+constexpr Duration kListRetryDelay = 250ms;
 constexpr Duration kCollectionPeriod = 10min;
 // The resourceVersion of cached lists and of locally changed objects. The server never uses it for
 // these, so a relist replaces them.
@@ -32,6 +33,8 @@ std::string list_key(const client::Ref& ref, const api::ListOptions& options) {
   return "LIST " + client::path_of(ref) + " " + options.label_selector + " " +
          options.field_selector;
 }
+
+std::string get_key(const client::Ref& ref) { return "GET " + client::path_of(ref); }
 
 // Sets an EndpointSlice endpoint from its pod's status, as the EndpointSlice controller would.
 void apply_pod_status(api::Editor<api::discoveryv1::Endpoint> endpoint,
@@ -52,8 +55,8 @@ void apply_pod_status(api::Editor<api::discoveryv1::Endpoint> endpoint,
 // Applies a server's watch to the cached list.
 class OfflineClient::RecordingWatch final : public client::WatchStream {
  public:
-  RecordingWatch(OfflineStore& store, CachedResponsePtr list, std::unique_ptr<WatchStream> stream)
-      : store_(store), list_(std::move(list)), stream_(std::move(stream)) {
+  RecordingWatch(OfflineClient& client, CachedResponsePtr list, std::unique_ptr<WatchStream> stream)
+      : client_(client), list_(std::move(list)), stream_(std::move(stream)) {
     ++list_->watches;
   }
   ~RecordingWatch() override {
@@ -63,31 +66,23 @@ class OfflineClient::RecordingWatch final : public client::WatchStream {
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
     SKIFF_CO_TRY(std::vector<client::WatchEvent> events, co_await stream_->next());
-    bool urgent = false;
     for (const client::WatchEvent& event : events) {
       if (event.type == api::EventType::bookmark) continue;
-      const bool deleted = event.type == api::EventType::deleted;
-      urgent = urgent || event.type != api::EventType::modified || event.object->deleting();
       // Several informers may watch the same list.
       const std::int64_t revision = client::parse_revision(event.object->resource_version());
       if (revision <= list_->revision) continue;
       list_->revision = revision;
-      if (deleted) {
-        list_->objects.erase(event.object->key());
-      } else {
-        list_->objects[event.object->key()] = event.object;
-      }
-      store_.changed(list_);
+      const ObjectPtr now = event.type == api::EventType::deleted ? nullptr : event.object;
+      const ObjectPtr before = std::exchange(list_->objects[event.object->key()], now);
+      if (!now) list_->objects.erase(event.object->key());
+      client_.store_.changed(list_, client_.urgency_in(*list_, before, now));
     }
-    // Once the kubelet confirms a deletion, the pod may be replaced on another node. The deletion
-    // must be on disk first, or the pod would run twice after a power failure. So must a new pod,
-    // or it would run nowhere.
-    if (urgent && store_.holds_autonomous_pods(*list_)) co_await store_.save(list_);
+    co_await client_.store_.wait_until_durable(list_);
     co_return events;
   }
 
  private:
-  OfflineStore& store_;
+  OfflineClient& client_;
   CachedResponsePtr list_;
   std::unique_ptr<WatchStream> stream_;
 };
@@ -125,6 +120,7 @@ OfflineClient::OfflineClient(Env env, client::Client& server, OfflineStore& stor
       server_(server),
       store_(store),
       node_name_(std::move(node_name)),
+      own_pods_key_(list_key(client::resources::kPods, api::select_by_node(node_name_))),
       changed_(env.executor) {}
 
 void OfflineClient::start(TaskGroup& group) {
@@ -133,13 +129,28 @@ void OfflineClient::start(TaskGroup& group) {
   group.spawn("offline cache: garbage collection", collect_garbage());
 }
 
+CachedResponsePtr OfflineClient::own_pods() const { return store_.find(own_pods_key_); }
+
+api::ObjectPtr OfflineClient::cached_object(const client::Ref& ref) const {
+  const CachedResponsePtr response = store_.find(get_key(ref));
+  return response && !response->objects.empty() ? response->objects.begin()->second : nullptr;
+}
+
+Urgency OfflineClient::urgency_in(const CachedResponse& response, const ObjectPtr& before,
+                                  const ObjectPtr& now) const {
+  const bool starts_them =
+      store_.pods() != CachedPods::for_network && response.key == own_pods_key_;
+  return urgency_of(store_.pods(), starts_them, before, now);
+}
+
 template <class T>
 Task<Result<T>> OfflineClient::call(Task<Result<T>> request, Fallback fallback) {
   if (offline_) co_return offline_error();
   if (fallback == Fallback::none) co_return co_await std::move(request);
   const Duration timeout = fallback == Fallback::after_timeout ? kFallbackTimeout : Duration(1h);
   Result<T> result = co_await with_timeout(*env_.clock, timeout, "API request", std::move(request));
-  if (!result && is_outage(result.error()) && !std::exchange(offline_, true)) {
+  if (result || !is_outage(result.error()) || env_.clock->now() < patient_until_) co_return result;
+  if (!std::exchange(offline_, true)) {
     log::warn("agent", "no server is reachable; using the offline cache",
               {{"error", result.error()}});
     changed_.notify_all();
@@ -169,7 +180,7 @@ Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb ve
     const CachedResponsePtr response = store_.find_or_add(key, verb, std::move(ref));
     ObjectPtr& cached =
         response->objects.empty() ? response->objects[{}] : response->objects.begin()->second;
-    if (!cached || cached->json() != (*result)->json()) store_.changed(response);
+    store_.changed(response, urgency_in(*response, cached, *result));
     cached = *result;
     co_return result;
   }
@@ -195,7 +206,7 @@ Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb ve
 
 Task<Result<api::ObjectPtr>> OfflineClient::get(Ref ref) {
   if (ref.resource == "leases") return call(server_.get(ref), Fallback::none);
-  return read_object("GET " + client::path_of(ref), Verb::get, ref, server_.get(ref));
+  return read_object(get_key(ref), Verb::get, ref, server_.get(ref));
 }
 
 Task<Result<client::List>> OfflineClient::list_all_pages(Ref ref, api::ListOptions options) {
@@ -212,32 +223,48 @@ Task<Result<client::List>> OfflineClient::list_all_pages(Ref ref, api::ListOptio
 }
 
 Task<Result<client::List>> OfflineClient::list(Ref ref, api::ListOptions options) {
+  if (options.resource_version_match == "Exact")  // the cache has no history
+    co_return co_await call(list_all_pages(ref, std::move(options)), Fallback::none);
   const std::string key = list_key(ref, options);
-  CachedResponsePtr cached = store_.find(key);
-  Fallback fallback = cached ? Fallback::after_timeout : Fallback::none;
-  // Once the cached list is in use, a slow link gets all the time it needs to replace it.
-  if (cached && cached->served) fallback = Fallback::on_error;
-  const Result<client::List> result =
-      co_await call(list_all_pages(ref, std::move(options)), fallback);
-  if (!result) {
-    if (!cached || !is_outage(result.error()) || !offline_) co_return result;
+  for (;; co_await env_.clock->sleep_for(kListRetryDelay)) {
+    const CachedResponsePtr cached = store_.find(key);
+    const bool usable = cached && !cached->incomplete;
+    Fallback fallback = usable ? Fallback::after_timeout : Fallback::none;
+    // Once the cached list is in use, a slow link gets all the time it needs to replace it.
+    if (usable && cached->served) fallback = Fallback::on_error;
+    const Result<client::List> result = co_await call(list_all_pages(ref, options), fallback);
+    if (result) {
+      const bool is_new = store_.find(key) == nullptr;
+      const CachedResponsePtr response = store_.find_or_add(key, Verb::list, ref);
+      if (is_new) store_.changed(response);
+      co_await record_list(response, &*result);
+    }
+    if (result || !usable || !is_outage(result.error())) co_return result;
+    if (!offline_) continue;
     cached->used = cached->served = true;
     client::List out;
     out.resource_version = kOfflineVersion;
     for (const auto& [name, object] : cached->objects) out.items.push_back(offline_view(object));
     co_return out;
   }
-  cached = store_.find_or_add(key, Verb::list, ref);
+}
+
+Task<void> OfflineClient::record_list(CachedResponsePtr cached, const client::List* fresh) {
   cached->used = true;
-  const std::int64_t revision = client::parse_revision(result->resource_version);
+  const std::int64_t revision = client::parse_revision(fresh->resource_version);
   if (revision >= cached->revision) {
     cached->revision = revision;
-    cached->objects.clear();
-    for (const ObjectPtr& object : result->items) cached->objects[object->key()] = object;
-    store_.changed(cached);
+    cached->incomplete = false;
+    auto former = std::exchange(cached->objects, {});
+    for (const ObjectPtr& object : fresh->items) {
+      cached->objects[object->key()] = object;
+      const auto before = former.extract(object->key());
+      store_.changed(cached, urgency_in(*cached, before ? before.mapped() : nullptr, object));
+    }
+    for (const auto& [name, gone] : former)
+      store_.changed(cached, urgency_in(*cached, gone, nullptr));
   }
-  if (store_.holds_autonomous_pods(*cached)) co_await store_.save(cached);
-  co_return result;
+  co_await store_.wait_until_durable(cached);
 }
 
 Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
@@ -254,12 +281,16 @@ Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
   SKIFF_CO_TRY(Stream stream,
                co_await call(server_.watch(std::move(ref), std::move(options)), Fallback::none));
   if (!cached) co_return stream;
-  co_return Stream(std::make_unique<RecordingWatch>(store_, cached, std::move(stream)));
+  co_return Stream(std::make_unique<RecordingWatch>(*this, cached, std::move(stream)));
 }
 
 Task<Result<api::ObjectPtr>> OfflineClient::create(Ref ref, Value object,
                                                    client::WriteOptions options) {
-  if (ref.subresource != "token") {
+  const auto is_for_stored_pod = [&] {
+    const ObjectPtr pod = find_pod(TokenRequest(object).spec().bound_object_ref().uid());
+    return !pod || is_stored(store_.pods(), *pod);
+  };
+  if (ref.subresource != "token" || !is_for_stored_pod()) {
     return call(server_.create(std::move(ref), std::move(object), std::move(options)),
                 Fallback::none);
   }
@@ -309,11 +340,17 @@ api::ObjectPtr OfflineClient::offline_view(const ObjectPtr& object) const {
   if (cached.kind() != "EndpointSlice" || cached.endpoints().empty()) return object;
   api::Document slice(cached);
   const bool v6 = cached.address_type() == api::discoveryv1::AddressType::kIPv6;
+  const bool lists_pods = own_pods() && !own_pods()->incomplete;
   bool is_local = false;
   for (const auto endpoint : slice.edit().endpoints().items()) {
-    const auto status = statuses_.find(endpoint.view().target_ref().uid());
-    if (status == statuses_.end()) continue;
-    apply_pod_status(endpoint, api::corev1::PodStatus(status->second), v6);
+    const std::string uid = endpoint.view().target_ref().uid();
+    const auto status = statuses_.find(uid);
+    // Another pod may get the address of one that this node does not start.
+    const bool is_absent = lists_pods && endpoint.view().node_name() == node_name_ &&
+                           endpoint.view().target_ref().kind() == "Pod" && !find_pod(uid);
+    if (status == statuses_.end() && !is_absent) continue;
+    const Value none;
+    apply_pod_status(endpoint, api::corev1::PodStatus(is_absent ? none : status->second), v6);
     is_local = true;
   }
   if (!is_local) return object;
@@ -321,14 +358,13 @@ api::ObjectPtr OfflineClient::offline_view(const ObjectPtr& object) const {
   return api::Object::make(std::move(slice).release());
 }
 
-bool OfflineClient::has_pod(const std::string& uid) const {
-  for (const auto& [key, response] : store_.all()) {
-    if (response->ref.resource != "pods") continue;
-    for (const auto& [name, pod] : response->objects) {
-      if (pod->uid() == uid) return true;
-    }
+api::ObjectPtr OfflineClient::find_pod(const std::string& uid) const {
+  const CachedResponsePtr pods = own_pods();
+  if (!pods) return nullptr;
+  for (const auto& [name, pod] : pods->objects) {
+    if (pod->uid() == uid) return pod;
   }
-  return false;
+  return nullptr;
 }
 
 // Runs only while the server confirms what is still needed, so nothing is lost during an outage.
@@ -345,7 +381,7 @@ Task<void> OfflineClient::collect_garbage() {
         unused = response->watches == 0 && !std::exchange(response->used, false);
       } else if (response->verb == Verb::token) {
         const api::Ptr<TokenRequest> request(response->objects.begin()->second);
-        unused = !has_pod(request->spec().bound_object_ref().uid());
+        unused = !find_pod(request->spec().bound_object_ref().uid());
       } else {
         // Only for its effect: it removes an object that is deleted or no longer readable.
         (void)co_await get(response->ref);

@@ -1,11 +1,11 @@
-// A Client decorator that records an agent's reads on disk and answers them from there while no
+// A Client decorator that records a node's reads on disk and answers them from there while no
 // server is reachable. The model is OpenYurt's YurtHub; see
 // docs/decisions/0031-unattended-nodes.md.
 //
 // While offline, writes fail at once and their callers retry. Pod statuses among them are still
 // applied to the cached EndpointSlices, because pods get new addresses after a reboot. When a
 // server responds again, watches of cached lists expire, so that informers relist. Used on the
-// event loop.
+// node's strand.
 #pragma once
 
 #include "offline_store.hpp"
@@ -19,6 +19,12 @@ class OfflineClient final : public client::Client {
 
   // Spawns the tasks that probe the server, write the cache and remove unused responses.
   void start(TaskGroup& group);
+  // Until then, a cached list is requested again and again instead of being served.
+  void wait_for_server_until(TimePoint time) noexcept { patient_until_ = time; }
+
+  // The cached list of this node's pods, and the cached response to get(). Null if there is none.
+  CachedResponsePtr own_pods() const;
+  api::ObjectPtr cached_object(const client::Ref& ref) const;
 
   using Ref = client::Ref;
   using Value = api::Value;
@@ -47,16 +53,21 @@ class OfflineClient final : public client::Client {
   Task<Result<ObjectPtr>> read_object(std::string key, CachedResponse::Verb verb, Ref ref,
                                       Task<Result<ObjectPtr>> request);
   Task<Result<client::List>> list_all_pages(Ref ref, api::ListOptions options);
+  Task<void> record_list(CachedResponsePtr cached, const client::List* fresh);
+  Urgency urgency_in(const CachedResponse& response, const ObjectPtr& before,
+                     const ObjectPtr& now) const;
   // Returns a cached object as it is served offline.
   ObjectPtr offline_view(const ObjectPtr& object) const;
   Task<void> probe_server();
   Task<void> collect_garbage();
-  bool has_pod(const std::string& uid) const;
+  ObjectPtr find_pod(const std::string& uid) const;  // of this node; null if there is none
 
   Env env_;
   client::Client& server_;
   OfflineStore& store_;
   std::string node_name_;
+  std::string own_pods_key_;
+  TimePoint patient_until_{};
   bool offline_ = false;
   std::map<std::string, Value> statuses_;  // by pod UID: the statuses that are not written yet
   Signal changed_;                         // offline_ or statuses_

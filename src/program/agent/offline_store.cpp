@@ -19,6 +19,7 @@ constexpr std::size_t kMaxResponseBytes = 32U << 20U;
 constexpr std::size_t kWriteBytesPerSecond = 4096;  // for each response
 constexpr Duration kWriteBurst = 1min;              // unused time that may be spent at once
 constexpr Duration kWriteDelay = 50ms;
+constexpr Duration kLazyWriteDelay = 6h;
 constexpr Duration kWriteRetryDelay = 30s;
 constexpr const char* kEncryptionContext = "offline cache";
 
@@ -37,14 +38,18 @@ struct ResponseFile {
   }
 };
 
+TimePoint due_time(const CachedResponse& response) {
+  return response.lazy ? std::max(response.next_write, response.lazy_until) : response.next_write;
+}
+
 }  // namespace
 
-OfflineStore::OfflineStore(Env env, std::string directory, pki::EncryptionKeys keys,
-                           bool autonomous, std::size_t capacity)
+OfflineStore::OfflineStore(Env env, std::string directory, daemon::RootKeyring keys,
+                           CachedPods pods, std::size_t capacity)
     : env_(env),
       directory_(std::move(directory)),
       keys_(std::move(keys)),
-      autonomous_(autonomous),
+      pods_(pods),
       capacity_(capacity),
       changed_(env.executor) {}
 
@@ -53,10 +58,11 @@ std::string OfflineStore::path_of(const std::string& key) const {
 }
 
 std::string OfflineStore::encode(const CachedResponse& response) const {
-  api::Value out =
-      api::encode_record(ResponseFile{{response.key, response.verb, response.ref}, autonomous_});
+  api::Value out = api::encode_record(
+      ResponseFile{{response.key, response.verb, response.ref}, pods_ == CachedPods::autonomous});
   api::Value& objects = out.member("objects");
   for (const auto& [name, object] : response.objects) {
+    if (!is_stored(pods_, *object)) continue;
     api::Value& copy = objects.push_back(object->root());
     api::edit<api::metav1::PartialObjectMetadata>(copy).metadata().clear_managed_fields();
   }
@@ -65,14 +71,14 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
 
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
   SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
-  SKIFF_TRY(const std::string text, keys_.decrypt(kEncryptionContext, encrypted));
+  SKIFF_TRY(const std::string text, keys_.decryption_keys().decrypt(kEncryptionContext, encrypted));
   SKIFF_TRY(api::Value in, api::parse_stored_json(text));
   SKIFF_CHECK(api::check_format_version(formats::kOfflineCache, in, path));
   SKIFF_TRY(ResponseFile file, api::decode_record<ResponseFile>(in));
   auto out = std::make_shared<CachedResponse>(std::move(file.response));
   if (path != path_of(out->key)) return invalid("the write was interrupted");
-  if (file.autonomous != autonomous_) return CachedResponsePtr();
-  out->has_file = true;
+  if (file.autonomous != (pods_ == CachedPods::autonomous)) return CachedResponsePtr();
+  out->file_key = pki::encrypted_with(encrypted).value_or("");
   for (api::Value& item : in.member("objects").mutable_items()) {
     const api::ObjectPtr object = api::Object::make(item);
     out->objects[object->key()] = object;
@@ -91,7 +97,7 @@ void OfflineStore::load() {
       const auto key =
           pki::encrypted_with(files::read_or_empty(file.path(), 2 * kMaxResponseBytes));
       const bool is_unfinished = file.path().has_extension();
-      if (!is_unfinished && key && !keys_.contains(*key)) {
+      if (!is_unfinished && key && !keys_.decryption_keys().contains(*key)) {
         report_unknown_key_(
             file.path(),
             "a file of the offline cache was damaged, or has a key that this node no longer has");
@@ -113,19 +119,18 @@ Task<Result<void>> OfflineStore::scrub() {
     co_await env_.clock->sleep_for(kPause);
     const auto lock = co_await write_mutex_.lock();
     const CachedResponsePtr response = find(key);
-    if (!response || !response->has_file) continue;
+    if (!response || response->file_key.empty()) continue;
     const bool damaged = co_await env_.blocking->run([this, path = path_of(key)] {
       const Result<std::string> text = files::read_uncached(path, 2 * kMaxResponseBytes);
-      if (text ? keys_.decrypt(kEncryptionContext, *text).has_value()
+      if (text ? keys_.decryption_keys().decrypt(kEncryptionContext, *text).has_value()
                : !files::is_lost(text.error()))
         return false;
       report_(path, "a file of the offline cache was damaged; skiff rewrites it from memory");
       return true;
     });
     if (!damaged) continue;
-    response->has_file = false;
-    response->next_write = {};
-    changed(response);
+    response->file_key.clear();
+    changed(response, Urgency::prompt);
   }
   co_return Result<void>();
 }
@@ -168,12 +173,30 @@ bool OfflineStore::may_refuse_list(const client::Ref& ref) const noexcept {
   return !ref.ns.empty() && responses_.size() >= capacity_;
 }
 
-bool OfflineStore::holds_autonomous_pods(const CachedResponse& list) const {
-  return autonomous_ && list.key.find(" spec.nodeName=") != std::string::npos;
+void OfflineStore::reencrypt() {
+  const std::vector<std::string> ids = keys_.root_keys().ids();
+  for (const auto& [key, response] : responses_) {
+    if (!ids.empty() && !response->file_key.empty() && response->file_key != ids.front())
+      changed(response, Urgency::prompt);
+  }
 }
 
-void OfflineStore::changed(const CachedResponsePtr& response) {
-  if (!std::exchange(response->dirty, true)) changed_.notify_all();
+void OfflineStore::changed(const CachedResponsePtr& response, Urgency urgency) {
+  if (urgency == Urgency::none) return;
+  const TimePoint before = response->dirty ? due_time(*response) : TimePoint::max();
+  if (!std::exchange(response->dirty, true)) {
+    response->lazy = true;
+    response->lazy_until = env_.clock->now() + kLazyWriteDelay;
+  }
+  if (urgency > Urgency::lazy) response->lazy = false;
+  if (urgency == Urgency::durable) ++response->awaited;
+  if (urgency > Urgency::throttled && !failing_)
+    response->next_write = std::min(response->next_write, env_.clock->now());
+  if (due_time(*response) < before) changed_.notify_all();
+}
+
+Task<void> OfflineStore::wait_until_durable(CachedResponsePtr response) {
+  if (response->awaited > 0) co_await save(std::move(response));
 }
 
 Task<void> OfflineStore::save(CachedResponsePtr response) {
@@ -182,12 +205,15 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
   const std::string path = path_of(response->key);
   const std::string text = response->removed ? "" : encode(*response);
   if (response->removed && find(response->key)) co_return;  // the file belongs to its successor
+  const pki::EncryptionKeys keys = keys_.root_keys();
   const auto write = [&]() -> Result<void> {
     Result<void> written;
-    if (text.size() > kMaxResponseBytes) {
+    if (!text.empty() && keys.size() == 0) {
+      written = unavailable("there is no root key");
+    } else if (text.size() > kMaxResponseBytes) {
       written = Error{Code::too_large, "the response exceeds 32 MiB"};
     } else if (!text.empty()) {
-      written = files::write_private(path, keys_.encrypt(*env_.random, kEncryptionContext, text));
+      written = files::write_private(path, keys.encrypt(*env_.random, kEncryptionContext, text));
     }
     // An outdated file could restart a pod that has been replaced.
     std::error_code ec;
@@ -196,10 +222,12 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
   };
   // Changes made during the write mark the response again. A cancelled write leaves it marked.
   response->dirty = false;
+  const int awaited = response->awaited;
   ScopeExit mark_dirty([&] { changed(response); });
   const Result<void> written = co_await env_.blocking->run(write);
   if (written) mark_dirty.release();
-  response->has_file = written && !text.empty();
+  response->awaited -= awaited;
+  response->file_key = written && !text.empty() ? keys.ids().front() : "";
   const TimePoint now = env_.clock->now();
   const Duration cost = std::chrono::milliseconds(text.size() * 1000 / kWriteBytesPerSecond);
   response->next_write = std::clamp<TimePoint>(response->next_write, now - kWriteBurst, now) + cost;
@@ -223,7 +251,7 @@ Task<void> OfflineStore::save_due(TimePoint now) {
   std::vector<CachedResponsePtr> due = evicted_;
   const std::size_t evicted = due.size();
   for (const auto& [key, response] : responses_) {
-    if (response->dirty && response->next_write <= now) due.push_back(response);
+    if (response->dirty && due_time(*response) <= now) due.push_back(response);
   }
   for (const CachedResponsePtr& response : due) co_await save(response);
   evicted_.erase(evicted_.begin(), evicted_.begin() + static_cast<std::ptrdiff_t>(evicted));
@@ -233,7 +261,7 @@ Task<void> OfflineStore::run() {
   for (;;) {
     TimePoint next = evicted_.empty() ? TimePoint::max() : env_.clock->now();
     for (const auto& [key, response] : responses_) {
-      if (response->dirty) next = std::min(next, response->next_write);
+      if (response->dirty) next = std::min(next, due_time(*response));
     }
     if (next == TimePoint::max()) {
       co_await changed_.wait();

@@ -1,11 +1,12 @@
-// The files of an agent's offline cache: one encrypted file per API response in DATA_DIR/offline.
-// Used on the event loop only.
+// The files of the offline cache: one encrypted file per API response in DATA_DIR/offline. Used on
+// the node's strand only.
 #pragma once
 
 #include <map>
 #include <memory>
 #include <string>
 
+#include "offline_policy.hpp"
 #include "skiff/api/client/client.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/lib/base/shares.hpp"
@@ -27,10 +28,14 @@ struct CachedResponse {
   int watches = 0;            // open watches of a list
   bool used = false;          // since the last garbage collection
   bool served = false;        // a list was used in place of the server's
+  bool incomplete = false;    // the list lacks objects, and must not be served
   bool dirty = false;         // differs from the file
-  bool has_file = false;
+  bool lazy = false;          // and only by changes of Urgency::lazy
+  int awaited = 0;            // changes of Urgency::durable that are not in the file yet
+  std::string file_key;       // the ID of the root key of its file; "" if it has none
   bool removed = false;
-  TimePoint next_write{};
+  TimePoint next_write{};  // at the earliest
+  TimePoint lazy_until{};
   Shares::Lease lease;  // of its namespace's share
 };
 using CachedResponsePtr = std::shared_ptr<CachedResponse>;
@@ -39,9 +44,10 @@ class OfflineStore {
  public:
   static constexpr const char* kName = "offline";
 
-  // Files written with another value of `autonomous` are discarded: their pods were not protected
-  // from replacement, or are no longer. Namespaces share the `capacity`, a number of responses.
-  OfflineStore(Env env, std::string directory, pki::EncryptionKeys keys, bool autonomous,
+  // Files are discarded if the node has become autonomous or has ceased to be: their pods were not
+  // protected from replacement, or are no longer. Namespaces share the `capacity`, a number of
+  // responses.
+  OfflineStore(Env env, std::string directory, daemon::RootKeyring keys, CachedPods pods,
                std::size_t capacity = 4096);
 
   // Reads all files and deletes those that are unusable. Blocks.
@@ -62,12 +68,13 @@ class OfflineStore {
   bool failing() const noexcept { return failing_; }  // the latest write failed
   // Whether a new list of `ref` might not be kept.
   bool may_refuse_list(const client::Ref& ref) const noexcept;
-  // Whether `list` holds pods that this node would start without a server.
-  bool holds_autonomous_pods(const CachedResponse& list) const;
+  CachedPods pods() const noexcept { return pods_; }
+  // Rewrites the files that have another root key than the first.
+  void reencrypt();
   // Schedules a write. Large responses are written less often, to limit flash wear.
-  void changed(const CachedResponsePtr& response);
-  // Returns once the file is current. If it cannot be written, it is deleted instead.
-  Task<void> save(CachedResponsePtr response);
+  void changed(const CachedResponsePtr& response, Urgency urgency = Urgency::throttled);
+  // Returns once the file has all changes of Urgency::durable, or is deleted.
+  Task<void> wait_until_durable(CachedResponsePtr response);
   Task<void> remove(CachedResponsePtr response);
 
   Task<void> run();    // writes changes until cancelled
@@ -79,12 +86,14 @@ class OfflineStore {
   std::string encode(const CachedResponse& response) const;
   bool insert(const CachedResponsePtr& response);  // false if there is no room
   void evict(const std::string& key);
+  // Returns once the file is current. If it cannot be written, it is deleted instead.
+  Task<void> save(CachedResponsePtr response);
   Task<void> save_due(TimePoint now);
 
   Env env_;
   std::string directory_;
-  pki::EncryptionKeys keys_;
-  bool autonomous_;
+  daemon::RootKeyring keys_;
+  CachedPods pods_;
   std::size_t capacity_;
   Shares shares_{capacity_, Shares::WhenLargest::refuse};
   std::map<std::string, CachedResponsePtr> responses_;  // by key

@@ -311,6 +311,10 @@ void Worker::create_kubelet() {
                                                 network, options_.kubelet);
 }
 
+std::set<std::string> Worker::running_pods() const {
+  return runtime_ ? kubelet::running_api_pods(*runtime_) : std::set<std::string>();
+}
+
 Task<void> Worker::kill_pods() {
   if (kubelet_) co_await kubelet_->kill_pods();
 }

@@ -43,17 +43,25 @@ class FailoverClient::Watch final : public client::WatchStream {
   std::unique_ptr<client::WatchStream> stream_;
 };
 
-FailoverClient::FailoverClient(Env env, client::Client& local, registry::Registry& registry,
-                               http::Handler& api, std::string own_url,
-                               const membership::Identity& identity)
+FailoverClient::FailoverClient(Env env, std::string own_url, const membership::Identity& identity)
     : env_(env),
-      local_(local),
-      registry_(registry),
-      own_api_(api, "system:apiserver", {"system:masters"}),
       own_url_(std::move(own_url)),
       remote_(env, peer_access(own_url_, identity)),
       probes_(env, {.tls = membership::peer_tls(identity)}),
       switched_(env.executor) {}
+
+void FailoverClient::attach(std::unique_ptr<client::Client> local, registry::Registry& registry,
+                            http::Handler& api) {
+  local_ = std::move(local);
+  registry_ = &registry;
+  own_api_ = std::make_unique<LoopbackClient>(api, "system:apiserver",
+                                              std::vector<std::string>{"system:masters"});
+}
+
+client::Client& FailoverClient::current() {
+  if (!is_local()) return remote_;
+  return local_ ? *local_ : unavailable_;
+}
 
 Result<void> FailoverClient::set_identity(const membership::Identity& identity) {
   SKIFF_CHECK(probes_.set_tls(membership::peer_tls(identity)));
@@ -78,8 +86,9 @@ Task<void> FailoverClient::run() {
 }
 
 Task<bool> FailoverClient::is_own_server_ready() {
+  if (!own_api_) co_return false;
   const Result<std::string> response =
-      co_await own_api_.first_lines("/readyz", {{"exclude", "components"}});
+      co_await own_api_->first_lines("/readyz", {{"exclude", "components"}});
   co_return response.has_value();
 }
 
@@ -95,7 +104,8 @@ Task<std::optional<std::string>> FailoverClient::first_ready(std::vector<std::st
 
 // If no server is ready, the choice stays: the local copy may be older than what the node has seen.
 Task<void> FailoverClient::choose_server() {
-  std::vector<std::string> others = membership::published_servers(registry_);
+  std::vector<std::string> others =
+      registry_ != nullptr ? membership::published_servers(*registry_) : last_known_;
   std::erase(others, own_url_);
   if (others.empty() && is_local()) co_return;
   bool own_ready = co_await is_own_server_ready();

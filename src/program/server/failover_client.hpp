@@ -7,14 +7,20 @@
 #include "skiff/api/client/http_client.hpp"
 #include "skiff/controlplane/registry/registry.hpp"
 #include "skiff/program/membership/certificates.hpp"
+#include "unavailable_client.hpp"
 
 namespace skiff::server {
 
 class FailoverClient final : public client::Client {
  public:
-  // `local`, `registry` and `api` outlive this. `own_url` is this server's https://HOST:PORT.
-  FailoverClient(Env env, client::Client& local, registry::Registry& registry, http::Handler& api,
-                 std::string own_url, const membership::Identity& identity);
+  // `own_url` is this server's https://HOST:PORT.
+  FailoverClient(Env env, std::string own_url, const membership::Identity& identity);
+
+  // Until attach(), this server counts as not ready, and these are the candidates.
+  void set_last_known_servers(std::vector<std::string> urls) { last_known_ = std::move(urls); }
+  // Call once. `registry` and `api` outlive this.
+  void attach(std::unique_ptr<client::Client> local, registry::Registry& registry,
+              http::Handler& api);
 
   // Chooses the server, until cancelled. A switch ends the open watches.
   Task<void> run();
@@ -51,16 +57,18 @@ class FailoverClient final : public client::Client {
   class Watch;
 
   bool is_local() const { return remote_.access().server == own_url_; }
-  client::Client& current() { return is_local() ? local_ : remote_; }
+  client::Client& current();
   Task<bool> is_own_server_ready();
   Task<std::optional<std::string>> first_ready(std::vector<std::string> servers);
   Task<void> choose_server();
   void switch_to(const std::string& url);
 
   Env env_;
-  client::Client& local_;
-  registry::Registry& registry_;
-  LoopbackClient own_api_;
+  UnavailableClient unavailable_;
+  std::vector<std::string> last_known_;
+  std::unique_ptr<client::Client> local_;  // this and the next two are set by attach()
+  registry::Registry* registry_ = nullptr;
+  std::unique_ptr<LoopbackClient> own_api_;
   std::string own_url_;
   client::HttpClient remote_;  // points to `own_url_` while it is unused
   http::Client probes_;

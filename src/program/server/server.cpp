@@ -5,24 +5,20 @@
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
 
-#include "aggregated_client.hpp"
 #include "connection_threads.hpp"
 #include "datastore_scrubbing.hpp"
-#include "failover_client.hpp"
 #include "kubeconfigs.hpp"
 #include "leader.hpp"
+#include "own_node.hpp"
 #include "served_api.hpp"
-#include "skiff/api/client/strand_client.hpp"
-#include "skiff/lib/base/files.hpp"
+#include "skiff/controlplane/registry/direct_client.hpp"
 #include "skiff/lib/base/log_queue.hpp"
 #include "skiff/lib/base/loop_latency.hpp"
 #include "skiff/lib/base/print.hpp"
-#include "skiff/lib/linux/host_changes.hpp"
 #include "skiff/node/kubelet/pod_logs.hpp"
 #include "skiff/program/agent/addresses.hpp"
 #include "skiff/program/agent/cleanup.hpp"
 #include "skiff/program/agent/node_runtime.hpp"
-#include "skiff/program/agent/options.hpp"
 #include "skiff/program/agent/worker.hpp"
 #include "skiff/program/cmdutil/kubeconfig_file.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -37,7 +33,6 @@
 #include "skiff/program/daemon/shutdown.hpp"
 #include "skiff/program/daemon/start_error.hpp"
 #include "skiff/program/daemon/supervision.hpp"
-#include "skiff/program/daemon/zpages.hpp"
 #include "skiff/program/joining/credentials.hpp"
 #include "skiff/program/membership/ca_renewal.hpp"
 #include "skiff/program/membership/certificates.hpp"
@@ -46,20 +41,14 @@
 #include "skiff/program/membership/kubernetes_release.hpp"
 #include "skiff/program/server/options.hpp"
 #include "skiff/storage/store/format.hpp"
-#include "strand_scope.hpp"
 #include "tls_options.hpp"
-#include "unavailable_client.hpp"
 
 namespace skiff::server {
 namespace {
 
-constexpr Duration kDatabaseRetryDelay = 1min;
-
-// Blocks.
-bool has_static_pods(const ServerOptions& options) {
-  if (options.node.disabled("kubelet") || !options.static_pods_without_database) return false;
-  return !files::list_or_empty(options.worker.kubelet.static_pods).empty();
-}
+constexpr Duration kDatabaseRetryDelay = 30s;
+// A start that takes longer may be waiting for other servers, for any time.
+constexpr Duration kSlowStart = 5s;
 
 struct HostChoices {
   agent::WorkerAddresses addresses;
@@ -133,11 +122,10 @@ class Server {
     const Result<void> started = protected_files_.explain(co_await start());
     const bool interrupted = stop_requested_ && !started && started.error().code == Code::canceled;
     if (!interrupted) daemon::report_start(node_.data_dir, started);
-    if (!started && datastore_.lacks_only_database() && has_static_pods(options_)) {
-      co_await run_static_pods(started.error());
+    if (interrupted) {
       *exit_code = exit_code_;
     } else if (!started) {
-      *exit_code = interrupted ? exit_code_ : 1;
+      *exit_code = co_await run_without_datastore(started.error());
     } else if (options_.membership.cluster_reset) {
       print_out(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
@@ -154,10 +142,11 @@ class Server {
       if (!datastore_.membership->was_removed()) log::info("server", "stopping");
       *exit_code = exit_code_;
     }
+    awaits_state_ = false;
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
     const bool removed = datastore_.membership && datastore_.membership->was_removed();
-    co_await run_on(node_strand_.env.executor, stop_pods(removed));
+    co_await own_node_.stop_pods(removed);
     start_shutdown_timer();
     co_await exits_.unwind();
     shutdown_timer_.cancel();
@@ -191,6 +180,11 @@ class Server {
     });
     protected_files_.repair_at_start();
     if (host_.ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(node_.data_dir));
+    own_node_.discard_outdated_cache();
+    exits_.defer_task("the node", [this] { return own_node_.stop(); });
+    exits_.defer_join("signals, and the node's early start", early_tasks_);
+    awaits_state_ = true;
+    if (scope.node) early_tasks_.spawn("early start of the node", start_node_if_start_is_slow());
     SKIFF_CO_CHECK(co_await datastore_.open(&exits_));
     if (options_.membership.cluster_reset) co_return Result<void>();
     scope.only_copy &= scope.node && datastore_.has_database() && !options_.state_is_disposable;
@@ -198,9 +192,11 @@ class Server {
     add_datastore_files(*scrubber_, datastore_);
     exits_.defer_task("the scrubber", [this] { return scrubber_->finish(); });
     datastore_.mux.explain_unavailability([this] { return datastore_.membership->check(); });
-    const auto adopted = co_await race_for(adopt_state(), restart_if_overruled());
-    SKIFF_CO_CHECK(adopted.value_or(Error{Code::canceled, "restarting"}));
-    supervision_.begin_run();
+    const auto adopted =
+        co_await race_for(adopt_state(), race(restart_if_overruled(), wait_for_stop()));
+    SKIFF_CO_CHECK(adopted.value_or(Error{Code::canceled, "stopping"}));
+    awaits_state_ = false;
+    begin_run();
     // As a task of a component, so that an Activity has an effect.
     co_return co_await run_on(env_.executor, [&] { return serve(&access, &scope); });
   }
@@ -224,9 +220,7 @@ class Server {
   Task<Result<void>> serve(apiserver::Access* access, const Feature::ServerScope* scope) {
     const auto node_warnings = [this](cmdutil::StatusWarnings* warnings) {
       scrubber_->append_warnings(*warnings);
-      return call_on(node_strand_.env.executor, [this, warnings] {
-        if (worker_) worker_->problems().append_unpublished(*warnings);
-      });
+      return own_node_.append_warnings(warnings);
     };
     SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, *access, *scope, supervision_,
                                                           datastore_, exits_, node_warnings}));
@@ -286,8 +280,11 @@ class Server {
       leader.start();
     }
     exits_.defer_task("controllers and scheduler", [&leader] { return leader.stop(); });
-    if (api.context.scope.node && !supervision_.is_api_only())
-      SKIFF_CO_CHECK(co_await start_node(api));
+    if (api.context.scope.node && !supervision_.is_api_only()) {
+      exits_.defer_join("maintenance", tasks_);
+      exits_.defer_task("the node", [this] { return own_node_.stop(); });
+      SKIFF_CO_CHECK(co_await start_node(own_node_.start(api, scrubber_)));
+    }
     start_maintenance(api);
     for (const auto& feature : node_.features) {
       SKIFF_CO_CHECK(feature->start_server(api.context, tasks_));
@@ -304,99 +301,66 @@ class Server {
     co_return Result<void>();
   }
 
-  agent::WorkerOptions worker_options() const {
-    agent::WorkerOptions out = options_.worker;
-    out.kubelet.zpages =
-        std::make_shared<daemon::ZPages>(&clock_, daemon::ZPages::Component::kubelet, [this] {
-          agent::AgentOptions defaults;
-          const cmdutil::Flags of_agents = daemon::flags_of(defaults);
-          auto values = flag_values(options_);
-          std::erase_if(values, [&](const auto& flag) { return !of_agents.has(flag.name); });
-          return values;
-        });
-    return out;
+  void begin_run() {
+    if (!std::exchange(has_begun_run_, true)) supervision_.begin_run();
   }
 
-  Task<Result<void>> start_node(ServedApi api) {
-    registry::Registry& registry = api.context.registry;
-    const registry::DirectClient::Options own_node{.lists_without_quorum = true};
-    std::unique_ptr<client::Client> inner = std::make_unique<AggregatedClient>(
-        registry, api.server, registry::node_user(node_.node_name), own_node);
-    if (datastore_.membership->shared()) {
-      auto failover =
-          std::make_unique<FailoverClient>(env_, exits_.own(std::move(inner)), registry, api.server,
-                                           node_.own_url(), datastore_.identity);
-      failover_ = failover.get();
-      inner = std::move(failover);
-      supervise(env_, "node-failover", tasks_,
-                [this](TaskGroup& group) { group.spawn("node failover", failover_->run()); });
-    }
-    auto& client = exits_.make<client::StrandClient>(registry.env().executor, std::move(inner));
-    exits_.defer_join("node failover and maintenance", tasks_);
-    co_return co_await start_worker(&client, worker_options(), &api.server);
+  // Not if a crash loop has restricted this server. Then only the API may run.
+  bool may_run_node() {
+    begin_run();
+    return !supervision_.is_api_only();
   }
 
-  // Static pods may be the only way to reach this machine. The start still counts as failed: the
-  // port stays closed, and `skiff status` shows the cause.
-  Task<void> run_static_pods(Error cause) {
-    log::error("server", "running only static pods; other pods stay as they are",
-               {{"error", cause}});
-    stop_signals_.emplace(env_.executor, SIGINT, SIGTERM);
-    auto& client = exits_.make<UnavailableClient>(node_strand_.env.executor);
-    exits_.defer_join("signals", tasks_);
-    tasks_.spawn("stop", wait_for_signal());
-    agent::WorkerOptions options = worker_options();
-    options.static_pods_only = true;
-    if (const Result<void> started = co_await start_worker(&client, options, nullptr); !started) {
-      log::error("server", "failed to start the node", {{"error", started.error()}});
-      exit_code_ = 1;
-      co_return;
-    }
-    if (host_.addresses.node_ip_detected) tasks_.spawn("own address", watch_address());
-    // A disk error may pass, and a missing key may appear.
-    if (cause.reason == store::kDamagedDatabase) co_return co_await wait_for_stop();
+  Task<Result<void>> start_node(Task<Result<void>> start) {
+    if (options_.worker.runtime_socket.empty()) co_return co_await std::move(start);
+    const auto started = co_await race_for(std::move(start), wait_for_stop());
+    co_return started.value_or(Error{Code::canceled, "stopped while waiting for the CRI runtime"});
+  }
+
+  Task<bool> start_node_without_api(OwnNode::Api api) {
+    listen_for_stop();
+    if (host_.addresses.node_ip_detected) early_tasks_.spawn("own address", watch_address());
+    const Result<void> started = co_await start_node(own_node_.start_without_api(api));
+    if (!started) log::error("server", "failed to start the node", {{"error", started.error()}});
+    co_return started.has_value();
+  }
+
+  Task<void> start_node_if_start_is_slow() {
+    do {
+      co_await clock_.sleep_for(kSlowStart);
+    } while (awaits_state_ && !own_node_.has_keys());
+    if (!awaits_state_ || !datastore_.membership->shared()) co_return;
+    if (!co_await own_node_.has_cached_pods() || !awaits_state_ || !may_run_node()) co_return;
+    log::warn("server", "the API is not served yet; starting this server's node without it");
+    co_await start_node_without_api(OwnNode::Api::expected);
+  }
+
+  // Whether the start has failed only for want of a datastore, so that exiting would not help.
+  bool lacks_only_datastore(const Error& failure) const {
+    if (datastore_.lacks_only_database()) return true;
+    const auto undoes = [this](const auto& feature) { return feature->undoes_failed_start(node_); };
+    if (!awaits_state_ || !own_node_.has_keys() || !datastore_.membership->shared() ||
+        options_.membership.cluster_reset || std::ranges::any_of(node_.features, undoes))
+      return false;
+    return failure.code == Code::unavailable || failure.code == Code::timeout ||
+           failure.reason == store::kDamagedDatabase;
+  }
+
+  // The start still counts as failed: `skiff status` shows the cause. Returns the exit code.
+  Task<int> run_without_datastore(Error failure) {
+    const bool may_run = lacks_only_datastore(failure) && !stop_requested_;
+    awaits_state_ = false;
+    if (!may_run) co_return 1;
+    const bool has_pods = co_await own_node_.has_cached_pods();
+    if (!(has_pods || own_node_.has_static_pods()) || !may_run_node()) co_return 1;
+    co_await datastore_.disconnect();
+    log::error("server", "running the last known pods without the API", {{"error", failure}});
+    if (!co_await start_node_without_api(OwnNode::Api::never)) co_return 1;
+    // A disk error may pass, a missing key may appear, and etcd may come back.
+    if (failure.reason == store::kDamagedDatabase) co_await wait_for_stop();
     co_await race(wait_for_stop(), clock_.sleep_for(kDatabaseRetryDelay));
     if (!stop_requested_) request_restart();
-  }
-
-  // `api` may be null.
-  Task<Result<void>> start_worker(client::Client* client, agent::WorkerOptions options,
-                                  apiserver::ApiServer* api) {
-    exits_.defer_task("the node", [this] { return node_strand_.stop(); });
-    const Executor& strand = node_strand_.env.executor;
-    const auto make = [&, identity = datastore_.identity.for_kubelet()] {
-      daemon::ExitStack& exits = node_strand_.exits;
-      worker_ = &exits.make<agent::Worker>(node_strand_.env, exits, node_, options, host_.addresses,
-                                           *client);
-      exits.defer([this] { worker_ = nullptr; });  // status requests continue
-      return worker_->make(identity);
-    };
-    if (options_.worker.runtime_socket.empty()) {
-      SKIFF_CO_CHECK(co_await run_on(strand, make));
-    } else {  // this waits for the CRI runtime
-      const auto made = co_await race_for(run_on(strand, make), wait_for_stop());
-      if (!made) co_return Error{Code::canceled, "stopped while waiting for the CRI runtime"};
-      if (!*made) co_return made->error();
-    }
-    if (options_.write_kubeconfig == cmdutil::kHardenedKubeconfig)  // make() begins the record
-      sys::record_host_change({sys::HostChange::Kind::file, options_.write_kubeconfig});
-    bool has_kubelet = false;
-    co_await call_on(strand, [&] { has_kubelet = worker_->running_kubelet() != nullptr; });
-    const auto dial = [this, strand] { return run_on(strand, [this] { return dial_kubelet(); }); };
-    if (scrubber_ != nullptr) worker_->add_scrubbed_files(*scrubber_);
-    if (has_kubelet && api != nullptr) api->set_own_kubelet(dial);
-    co_return co_await run_on(strand, [this] { return worker_->start(node_strand_.tasks); });
-  }
-
-  Task<void> stop_pods(bool removed) {
-    if (worker_ && removed) co_await worker_->kill_pods();
-    if (worker_ && !removed) co_await worker_->kill_pods_on_host_shutdown();
-  }
-
-  Task<Result<UniqueFd>> dial_kubelet() {
-    auto* const own = worker_ ? worker_->running_kubelet() : nullptr;
-    if (own == nullptr) co_return unavailable("the kubelet is not running");
-    co_return own->connect_in_process();
+    co_return exit_code_;
   }
 
   void start_maintenance(const ServedApi& api) {
@@ -447,10 +411,7 @@ class Server {
     log_failure("the kubeconfig", write_kubeconfigs());
     api.server.set_front_proxy(joining::tls_identity(fresh.front_proxy));
     log_failure("connections to other servers", datastore_.membership->set_identity(fresh));
-    if (failover_) log_failure("the node's failover", failover_->set_identity(fresh));
-    asio::post(node_strand_.env.executor, [this, identity = fresh.for_kubelet()] {
-      if (worker_) worker_->set_identity(identity);
-    });
+    own_node_.set_identity(fresh);
   }
 
   Task<void> wait_for_stop() {
@@ -501,11 +462,16 @@ class Server {
   }
 
   // Until this is called, a signal ends the process at once, which may be waiting for a quorum.
-  void handle_signals(const ServedApi& api) {
+  void listen_for_stop() {
+    if (stop_signals_ || stop_requested_) return;
     stop_signals_.emplace(env_.executor, SIGINT, SIGTERM);
+    early_tasks_.spawn("stop", wait_for_signal());
+  }
+
+  void handle_signals(const ServedApi& api) {
+    listen_for_stop();
     reload_signals_.emplace(env_.executor, SIGHUP);
     supervise(env_, "signals", api.tasks, [this, api](TaskGroup& group) {
-      if (stop_signals_) group.spawn("stop", wait_for_signal());
       group.spawn("reload", reload_on_signal(&api.cluster));
     });
   }
@@ -542,22 +508,24 @@ class Server {
   BlockingPool blocking_;
   daemon::Supervision supervision_;
   Env env_;
-  agent::Worker* worker_ = nullptr;  // used only on node_strand_
   StrandPool strands_{env_, strand_threads()};
-  StrandScope node_strand_{strands_.make_strand("node-strand")};
   TaskGroup tasks_;  // everything that uses the API
   TaskGroup scrubber_tasks_{env_.executor};
+  TaskGroup early_tasks_{env_.executor};  // these need no API
   Signal stop_signal_;
   asio::steady_timer shutdown_timer_;
   std::optional<asio::signal_set> stop_signals_, reload_signals_;
   bool stop_requested_ = false;
+  bool awaits_state_ = false;  // the start has got as far as the datastore, and no further
+  bool has_begun_run_ = false;
   int exit_code_ = 0;  // after a requested stop
   Datastore datastore_{env_, node_, options_.membership, options_.certificates, options_.access};
   daemon::ProtectedFiles protected_files_{env_, node_.data_dir,
                                           options_.membership.encryption.has_own_keys()};
+  OwnNode own_node_{env_, strands_.make_strand("node-strand"), options_, host_.addresses,
+                    datastore_};
   daemon::ExitStack exits_;  // owns all other components
   daemon::Scrubber* scrubber_ = nullptr;
-  FailoverClient* failover_ = nullptr;  // null unless the datastore is shared
 };
 
 }  // namespace

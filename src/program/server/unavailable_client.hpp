@@ -1,42 +1,32 @@
-// The API client of a node whose server cannot open its database.
+// The API client of a node whose server does not serve the API.
 #pragma once
 
 #include "skiff/api/client/client.hpp"
 
 namespace skiff::server {
 
-// Lists and watches wait until they are cancelled, so that no informer ever reports an empty
-// cluster, or logs its retries. All other requests fail.
+// All requests fail.
 class UnavailableClient final : public client::Client {
  public:
-  explicit UnavailableClient(Executor executor) : never_(std::move(executor)) {}
-
   using Ref = client::Ref;
   using Object = Result<api::ObjectPtr>;
-  Task<Object> get(Ref) override { return refuse(); }
-  Task<Result<client::List>> list(Ref, api::ListOptions) override {
-    for (;;) co_await never_.wait();
-  }
+  Task<Object> get(Ref) override { co_return refusal(); }
+  Task<Result<client::List>> list(Ref, api::ListOptions) override { co_return refusal(); }
   Task<Result<std::unique_ptr<client::WatchStream>>> watch(Ref, api::ListOptions) override {
-    for (;;) co_await never_.wait();
+    co_return refusal();
   }
-  Task<Object> create(Ref, api::Value, client::WriteOptions) override { return refuse(); }
-  Task<Object> update(Ref, api::Value, client::WriteOptions) override { return refuse(); }
+  Task<Object> create(Ref, api::Value, client::WriteOptions) override { co_return refusal(); }
+  Task<Object> update(Ref, api::Value, client::WriteOptions) override { co_return refusal(); }
   Task<Object> patch(Ref, api::PatchType, api::Value, client::WriteOptions) override {
-    return refuse();
+    co_return refusal();
   }
-  Task<Object> remove(Ref, api::DeleteOptions) override { return refuse(); }
+  Task<Object> remove(Ref, api::DeleteOptions) override { co_return refusal(); }
   Task<std::vector<Object>> batch(std::vector<client::Write> writes) override {
-    const Object refused = co_await refuse();
-    co_return std::vector<Object>(writes.size(), refused);
+    co_return std::vector<Object>(writes.size(), refusal());
   }
 
  private:
-  static Task<Object> refuse() {
-    co_return unavailable("the database cannot be opened; run skiff status");
-  }
-
-  Signal never_;
+  static Error refusal() { return unavailable("this server has no API yet; run skiff status"); }
 };
 
 }  // namespace skiff::server

@@ -468,7 +468,7 @@ def test_static_pods_run_without_the_database_and_other_pods_keep_their_data(mem
     wait_for("the static pods", lambda: (server.files / "host").exists() and (server.files / "pod").exists())
     status = server.skiff("status", ok=False)
     assert status.returncode == 1 and "skiff snapshot salvage" in status.stderr
-    assert server.running and "skiff is ready" not in server.log().rpartition("only static pods")[2]
+    assert server.running and "skiff is ready" not in server.log().rpartition("without the API")[2]
     server.stop()
     assert shims < set(server.shims())
     reset_as_by_reboot(server.state)

@@ -348,7 +348,7 @@ def test_files_of_a_node(rng, role, running):
         server.wait_until_ready()
         wait_for_kubelet(server, node)
         assert server.run_script("app:1", "cat /greeting") == "hello"  # without waiting for a check
-    absent = {"pki/ca-*.crt"} if role == "agent" else {"offline/*"}
+    absent = {"pki/ca-*.crt"} if role == "agent" else set()
     checked = {patterns[0] for patterns, checked in table() if checked}
     assert checked - damaged.rows - absent <= {*DATASTORE_ROWS, "images/builtin/*"}
     damaged.check(server)

@@ -8,11 +8,12 @@ import signal
 
 import pytest
 
+from clusters import wait_for_status
 from common import text_of, wait_equal, wait_for
 from manifests import manifest
 from node_state import mount_tmpfs, reset_as_by_reboot
 from nodes import Server
-from pods import EMPTY_DIR, fake_systemctl, host_path, pod_with, start_pods, wait_evicted
+from pods import EMPTY_DIR, fake_systemctl, host_path, pod_with, start_pods, wait_evicted, wait_restarted
 from x509 import openssl
 
 
@@ -99,6 +100,20 @@ def test_full_disk_is_freed(server, api, reserve):
     server.restart()  # clears the DiskPressure condition
     start_pods(api, pod_with("next", EMPTY_DIR))
     assert (server.data / "reserve").exists() and server.api.get("configmap", "kept")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_file_of_another_program_evicts_no_pod_from_the_only_node(server, api):
+    start_pods(api, pod_with("small", EMPTY_DIR, "echo data > /v/file; exec sleep 1000"))
+    (server.data / "other").write_bytes(bytes(shutil.disk_usage(server.data).free - (3 << 20)))
+    wait_for_status(server, "no pod is evicted")
+    server.kill()
+    reset_as_by_reboot(server.state)
+    server.start()
+    wait_restarted(api, "small")
+    wait_for_status(server, "no pod is evicted")
+    assert api.get("pod", "small")["status"]["phase"] == "Running"
 
 
 def test_lost_state_stops_the_server_until_a_snapshot_is_restored(server):

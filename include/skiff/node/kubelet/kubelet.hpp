@@ -130,8 +130,11 @@ struct Options {
   // for critical pods. Zero: containers get a default time, and their pods resume after the boot.
   Duration shutdown_grace{};
   Duration shutdown_grace_critical{};
-  // The node restarts its pods without the API server, so a shutdown never terminates them.
+  // The control plane does not replace this node's pods, so a shutdown never terminates them.
   bool autonomous = false;
+  // During an outage, the client answers from a cache. Such a list has the resourceVersion "0", and
+  // may lack pods.
+  bool has_offline_cache = false;
   // A container whose registry is unreachable restarts with the image that it ran last.
   bool reuse_last_image = false;
   // A container restarts with the image that it ran last even if its pull policy is Always.
@@ -217,5 +220,8 @@ class Kubelet {
   class Impl;
   std::unique_ptr<Impl> impl_;
 };
+
+// The UIDs of the pods from the API whose sandbox is running.
+std::set<std::string> running_api_pods(runtime::Runtime& runtime);
 
 }  // namespace skiff::kubelet

@@ -62,6 +62,8 @@ class Worker {
   void set_identity(const joining::KubeletIdentity& identity);
   // Null if the host cannot run pods, and during a restart. Valid until the caller suspends.
   kubelet::Kubelet* running_kubelet() noexcept { return kubelet_.get(); }
+  // The UIDs of the pods that have a sandbox, without static pods. Call after make().
+  std::set<std::string> running_pods() const;
   NodeProblems& problems() noexcept { return problems_; }
 
  private:

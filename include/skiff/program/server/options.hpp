@@ -38,8 +38,8 @@ struct ServerOptions {
   std::optional<gid_t> kubeconfig_group;
   // These have no flags. See Feature::configure_server().
   bool state_is_disposable = false;  // turns Feature::ServerScope::only_copy off
-  // A server that cannot open its database still runs its static pods, and does not exit.
-  bool static_pods_without_database = true;
+  // The node has an offline cache, and a server that cannot open its database does not exit.
+  bool runs_pods_without_api = true;
 
   void add_flags(cmdutil::Flags& flags);
   // Reads and checks the files that the flags name. Call once. Blocks.

@@ -35,7 +35,7 @@ void set_server_options(server::ServerOptions& options) {
   options.controllers.disabled.insert("service-lb");  // the supervisor takes its place
   options.controllers.shared_storage_label = wellknown::kLocalCluster;
   options.state_is_disposable = true;
-  options.static_pods_without_database = false;  // the exit tells `skiff up` of the failure
+  options.runs_pods_without_api = false;  // the exit tells `skiff up` of a failure
 }
 
 }  // namespace skiff::localcluster

@@ -21,6 +21,11 @@ constexpr Duration kImageMinimumGcAge = 2min;         // a new image is about to
 constexpr Duration kImageCheckPeriod = 5min;
 constexpr Duration kScanTimeout = 5s;
 
+constexpr const char* kSparedPods =
+    "the disk is low on space or inodes, and no pod is evicted: the pods hold too little of it, "
+    "and "
+    "the cluster has no other node";
+
 std::uint64_t used_percent(const DiskUsage& disk) {
   return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
 }
@@ -162,6 +167,8 @@ Task<bool> EvictionManager::synchronize() {
   std::erase_if(all,
                 [&](const auto& b) { return deferred(b) && !pressures_.contains(b.condition); });
   co_await report_conditions(all);
+  if (std::ranges::none_of(all, [](const auto& b) { return b.device.has_value(); }))
+    spares_pods_ = false;
   co_await report_read_only_disk(signals);
   std::vector<std::pair<ThresholdBreach, Duration>> due;  // with the grace period of pods
   for (const ThresholdBreach& hard : thresholds_met(hard_, signals)) due.emplace_back(hard, 0s);
@@ -342,6 +349,24 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   co_return out;
 }
 
+std::string EvictionManager::disk_problems() const {
+  if (!spares_pods_) return disk_problems_;
+  return disk_problems_.empty() ? kSparedPods : fmt::format("{}; {}", kSparedPods, disk_problems_);
+}
+
+void EvictionManager::keep_large_pods(const ThresholdBreach& breach, PodWorkers& workers,
+                                      std::vector<Candidate>& candidates) {
+  const std::optional<std::uint64_t> least = usage_worth_evicting(candidates, breach);
+  for (std::size_t i = candidates.size(); i-- > 0;) {
+    if (least && candidates[i].usage >= *least) continue;
+    workers.erase(workers.begin() + static_cast<std::ptrdiff_t>(i));
+    candidates.erase(candidates.begin() + static_cast<std::ptrdiff_t>(i));
+  }
+  if (std::exchange(spares_pods_, !least) || least) return;
+  log::warn("kubelet", kSparedPods);
+  node_.event("Warning", "DiskProblem", kSparedPods);
+}
+
 // Waits until the pod's resources are reclaimed, so that the next measurement shows the effect.
 Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, Duration grace) {
   PodWorkers workers = workers_();
@@ -350,6 +375,8 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, D
   std::vector<Candidate> candidates;
   for (const auto& worker : workers)
     candidates.push_back(co_await measure_candidate(worker, breach, signals));
+  if (breach.device && is_only_node()) keep_large_pods(breach, workers, candidates);
+  if (workers.empty()) co_return false;
   const std::size_t index = choose_pod_to_evict(candidates, breach.resource);
   const std::shared_ptr<PodWorker> chosen = workers[index];
   if (breach.resource == "memory" && chosen->has_running_containers()) {

@@ -12,6 +12,7 @@
 #include "node/node.hpp"
 #include "node/pressure.hpp"
 #include "pod/worker.hpp"
+#include "skiff/api/client/typed_informer.hpp"
 #include "volumes/local_volumes.hpp"
 
 namespace skiff::kubelet {
@@ -23,7 +24,8 @@ class EvictionManager {
   // All references outlive this. `finished_pods` have no worker, and only logs on the disk.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
-                  PressureSet& pressures, Workers workers, Pods finished_pods)
+                  PressureSet& pressures, client::InformerFactory& informers, Workers workers,
+                  Pods finished_pods)
       : env_(env),
         options_(options),
         runtime_(runtime),
@@ -32,14 +34,16 @@ class EvictionManager {
         node_(node),
         pressures_(pressures),
         workers_(std::move(workers)),
-        finished_pods_(std::move(finished_pods)) {}
+        finished_pods_(std::move(finished_pods)) {
+    if (!options.upstream_cluster) nodes_.emplace(informers);
+  }
 
   // Parses the thresholds in the options. Call before run().
   Result<void> load_thresholds();
   // Checks every 10 s until cancelled. Runs in `group`, and spawns further tasks there.
   Task<void> run(TaskGroup* group);
   // See Kubelet::disk_problems().
-  const std::string& disk_problems() const { return disk_problems_; }
+  std::string disk_problems() const;
 
  private:
   Task<Signals> read_signals();
@@ -62,6 +66,10 @@ class EvictionManager {
   Task<bool> reclaim_disk(std::uint64_t image_bytes);
   std::vector<ThresholdBreach> all_breaches(const Signals& signals) const;
   Task<void> report_conditions(const std::vector<ThresholdBreach>& found);
+  bool is_only_node() const { return nodes_ && nodes_->synced() && nodes_->size() <= 1; }
+  // Leaves the pods whose eviction from the only node is of use, and reports it if there are none.
+  void keep_large_pods(const ThresholdBreach& breach, PodWorkers& workers,
+                       std::vector<Candidate>& candidates);
   Task<bool> evict_one(ThresholdBreach breach, Signals signals, Duration grace);
   Task<Candidate> measure_candidate(std::shared_ptr<PodWorker> worker, ThresholdBreach breach,
                                     Signals signals);
@@ -87,6 +95,8 @@ class EvictionManager {
   PressureSet& pressures_;
   Workers workers_;
   Pods finished_pods_;
+  std::optional<client::TypedInformer<corev1::Node>> nodes_;
+  bool spares_pods_ = false;  // keep_large_pods() has left none, and the disk is still low
   std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;
   std::map<std::string, TimePoint> soft_met_since_;  // soft thresholds by signal: since when

@@ -140,7 +140,8 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
     if (observed.capacity == 0 || observed.available >= minimum) continue;
     out.push_back({signal->condition, signal->resource,
                    t.quantity > 0 ? t.text : binary_quantity(minimum),
-                   binary_quantity(observed.available), t.signal, observed.device});
+                   binary_quantity(observed.available), t.signal, observed.device,
+                   observed.capacity, observed.available, minimum - observed.available});
   }
   return out;
 }
@@ -154,6 +155,17 @@ std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates,
   };
   return static_cast<std::size_t>(std::ranges::min_element(candidates, {}, rank) -
                                   candidates.begin());
+}
+
+// The pods must hold enough to end the pressure, or more than is left. A file that grows slowly
+// passes the threshold by only a little at first, so they must also hold 1% of the disk.
+std::optional<std::uint64_t> usage_worth_evicting(const std::vector<Candidate>& candidates,
+                                                  const ThresholdBreach& breach) {
+  std::uint64_t total = 0;
+  for (const Candidate& candidate : candidates) total += candidate.usage;
+  if (total == 0 || total < breach.capacity / 100 || total < std::min(breach.missing, breach.left))
+    return std::nullopt;
+  return total / candidates.size();
 }
 
 std::string pressure_eviction_message(const ThresholdBreach& breach, const Candidate& evicted) {

@@ -39,11 +39,12 @@ struct Threshold {
 Result<std::vector<Threshold>> parse_thresholds(const EvictionThresholds& configured);
 
 struct ThresholdBreach {
-  std::string condition;                // MemoryPressure, DiskPressure, PIDPressure
-  std::string resource;                 // memory, ephemeral-storage, inodes, pids
-  std::string threshold, available;     // quantities
-  std::string signal;                   // the threshold's
-  std::optional<std::uint64_t> device;  // of a disk signal
+  std::string condition;                              // MemoryPressure, DiskPressure, PIDPressure
+  std::string resource;                               // memory, ephemeral-storage, inodes, pids
+  std::string threshold, available;                   // quantities
+  std::string signal;                                 // the threshold's
+  std::optional<std::uint64_t> device;                // of a disk signal
+  std::uint64_t capacity = 0, left = 0, missing = 0;  // the last is the amount below the threshold
 
   bool is_on(const DiskUsage& disk) const { return device == disk.device; }
 };
@@ -60,6 +61,10 @@ struct Candidate {
 // index of the pod to evict, or candidates.size() if there is none.
 std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates,
                                 const std::string& resource);
+// For a disk of a cluster's only node, where an evicted pod has nowhere to go. Returns the usage
+// from which a pod may be evicted, or nullopt if something else has filled the disk.
+std::optional<std::uint64_t> usage_worth_evicting(const std::vector<Candidate>& candidates,
+                                                  const ThresholdBreach& breach);
 std::string pressure_eviction_message(const ThresholdBreach& breach, const Candidate& evicted);
 
 // "3Mi", or all digits.

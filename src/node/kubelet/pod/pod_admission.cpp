@@ -97,7 +97,10 @@ std::optional<Rejection> PodWorker::check_new_pod(const Ptr<corev1::Node>& node,
   if (ctx_.rejects_for_shutdown) {
     return Rejection{"NodeShutdown", "Pod was rejected as the node is shutting down."};
   }
-  if (auto rejection = check_under_pressure(pod, ctx_.pressures)) return rejection;
+  // After a reboot, it is for the eviction manager to choose among the pods that ran here.
+  if (pod.status().start_time().empty()) {
+    if (auto rejection = check_under_pressure(pod, ctx_.pressures)) return rejection;
+  }
   if (auto rejection = check_admission(pod, ctx_.runtime.info().supplemental_groups_policy,
                                        ctx_.options.unsafe_sysctls))
     return rejection;

@@ -111,7 +111,7 @@ Task<Result<void>> CsiDrivers::add(Plugin plugin) {
   if (!published) {
     const Code code = published.error().code;
     const bool outage = code == Code::unavailable || code == Code::timeout;
-    if (!outage || !options_.autonomous) co_return published;
+    if (!outage || !options_.has_offline_cache) co_return published;
     unpublished_[name] = info;
   }
   drivers_[name] = driver;

@@ -102,6 +102,7 @@ Task<Result<void>> LostPods::keep_data_if_lost(std::string uid, PodPtr last) {
                co_await env_.blocking->run([&] { return files::list(root + "/pods"); }));
   const client::Resource<corev1::Pod> pods(client_);
   SKIFF_CO_TRY(const auto listed, co_await pods.list("", api::select_by_node(options_.node_name)));
+  if (listed.resource_version == "0") co_return unavailable("the pods are from the offline cache");
   std::set<std::string> lost(present.begin(), present.end());
   for (const auto& pod : listed.items) lost.erase(pod->uid());
   if (!announced) {

@@ -85,6 +85,7 @@ struct WholeNode : Node {
   NodeReporter reporter{loop.env, api, runtime, spare, events, options};
   LocalVolumes local_volumes{loop.env, api, options};
   std::vector<PodPtr> finished;
+  client::InformerFactory informers{loop.env, api};  // not started: other nodes may exist
   EvictionManager eviction{loop.env,
                            options,
                            runtime,
@@ -92,6 +93,7 @@ struct WholeNode : Node {
                            local_volumes,
                            reporter,
                            pressures,
+                           informers,
                            [this] { return all; },
                            [this] { return finished; }};
   skiff::test::Tasks more{loop};
@@ -427,6 +429,21 @@ TEST_CASE("node: thresholds, and the ranking of pods under disk pressure") {
   CHECK(pressure_eviction_message(met("nodefs.available", "50%").at(0), pods[1])
             .ends_with("2Ki, available: 1Ki. Container a was using 3Ki, request is 0, has larger "
                        "consumption of ephemeral-storage. "));
+}
+
+TEST_CASE("node: the only node evicts pods for disk space only if that helps") {
+  const auto least = [](std::uint64_t available, const std::vector<std::uint64_t>& usages) {
+    const Signals signals{.disk = {.capacity = 100'000, .available = available}};
+    std::vector<Candidate> pods;
+    for (const std::uint64_t usage : usages) pods.push_back({nullptr, usage});
+    const auto met = thresholds_met(*parse_thresholds({{"nodefs.available", "10%"}}), signals);
+    return usage_worth_evicting(pods, met.at(0));
+  };
+  CHECK_FALSE(least(0, {16, 16}));
+  CHECK_FALSE(least(9'999, {16, 16}));  // this would end the pressure, but only for a moment
+  CHECK_FALSE(least(5'000, {16, 2'000}));
+  CHECK(least(9'000, {16, 2'000}) == 1'008);
+  CHECK(least(500, {16, 2'000}) == 1'008);  // the pod may be about to take the rest
 }
 
 TEST_CASE("node: hard eviction thresholds are not allocatable") {

@@ -12,7 +12,7 @@ TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   test::Loop loop;
   const test::Directory directory;
   const auto root_key = pki::EncryptionKeys::generate(*loop.env.random);
-  OfflineStore store(loop.env, directory.path, root_key, true, 4);
+  OfflineStore store(loop.env, directory.path, {root_key, ""}, CachedPods::autonomous, 4);
   test::Tasks tasks(loop);
   tasks.group.spawn("write", store.run());
   const auto add = [&](const std::string& ns, const std::string& name) {
@@ -34,7 +34,7 @@ TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   CHECK(keys(store) == kept);
 
   // The displaced response is gone from the disk too.
-  OfflineStore restarted(loop.env, directory.path, root_key, true, 100);
+  OfflineStore restarted(loop.env, directory.path, {root_key, ""}, CachedPods::autonomous, 100);
   restarted.load();
   CHECK(keys(restarted) == kept);
 }
@@ -48,7 +48,7 @@ TEST_CASE("the offline cache does not use a newer format, nor call it damaged") 
     CAPTURE(version);
     const std::string json = "{" + version + R"("key":"pods","autonomous":true})";
     REQUIRE(files::write_private(path, root_key.encrypt(*loop.env.random, "offline cache", json)));
-    OfflineStore store(loop.env, directory.path, root_key, true);
+    OfflineStore store(loop.env, directory.path, {root_key, ""}, CachedPods::autonomous);
     store.on_damage([](const std::string&, const std::string& report) { FAIL(report); });
     store.load();
     CHECK((store.find("pods") == nullptr) == version.ends_with("2,"));
@@ -59,7 +59,7 @@ TEST_CASE("the offline cache rewrites a damaged file from memory") {
   test::Loop loop;
   const test::Directory directory;
   const auto root_key = pki::EncryptionKeys::generate(*loop.env.random);
-  OfflineStore store(loop.env, directory.path, root_key, true);
+  OfflineStore store(loop.env, directory.path, {root_key, ""}, CachedPods::autonomous);
   int reports = 0;
   store.on_damage([&](const std::string&, const std::string&) { ++reports; });
   test::Tasks tasks(loop);
@@ -73,7 +73,7 @@ TEST_CASE("the offline cache rewrites a damaged file from memory") {
     loop.run(1s);
     CHECK(reports == (damaged ? 1 : 0));
   }
-  OfflineStore restarted(loop.env, directory.path, root_key, true);
+  OfflineStore restarted(loop.env, directory.path, {root_key, ""}, CachedPods::autonomous);
   restarted.load();
   CHECK(restarted.find("pods"));
 }
