@@ -472,6 +472,7 @@ def test_static_pods_run_without_the_database_and_other_pods_keep_their_data(mem
     server.stop()
     assert shims < set(server.shims())
     reset_as_by_reboot(server.state)
+    shutil.rmtree(server.data / "offline")
     (server.files / "pod").unlink()
     server.begin()
     wait_for("the static pod after a reboot", (server.files / "pod").exists)

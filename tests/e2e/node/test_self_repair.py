@@ -106,7 +106,8 @@ def test_full_disk_is_freed(server, api, reserve):
 @pytest.mark.isolated
 def test_file_of_another_program_evicts_no_pod_from_the_only_node(server, api):
     start_pods(api, pod_with("small", EMPTY_DIR, "echo data > /v/file; exec sleep 1000"))
-    (server.data / "other").write_bytes(bytes(shutil.disk_usage(server.data).free - (3 << 20)))
+    # Even with the reserve, which a start releases, less than 5% is free.
+    (server.data / "other").write_bytes(bytes(shutil.disk_usage(server.data).free - (2 << 20)))
     wait_for_status(server, "no pod is evicted")
     server.kill()
     reset_as_by_reboot(server.state)
