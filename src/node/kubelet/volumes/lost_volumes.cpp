@@ -27,6 +27,7 @@ Task<Result<void>> take_lost_data(client::Client* client, IsolatedCalls* calls,
   const client::ListOptions own{
       .label_selector = fmt::format("{}={}", wellknown::local_path::kNode, options->node_name)};
   SKIFF_CO_TRY(const auto existing, co_await volumes.list("", own));
+  if (existing.resource_version == "0") co_return unavailable("the volumes are from the cache");
   const auto is_lost = [&](const VolumeClaimRecord& record) {
     const auto is_it = [&](const auto& other) { return other->name() == record.volume; };
     return record.revision < restore.value_or(0) && std::ranges::none_of(existing.items, is_it);
