@@ -123,6 +123,22 @@ def test_a_shell_replaces_docker_exec_and_cp(user):
     assert api.sh("reader", "cat /data/file") == "from the host"
 
 
+def test_a_script_installs_the_crds_of_an_earlier_gateway_api(user):
+    api = user.kind_api("kind")
+
+    def replace_versions(plural):
+        name = f"{plural}.gateway.networking.k8s.io"
+        api.wait_condition("crd", name, "Established")
+        schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+        patch = {"spec": {"versions": [{"name": "v1alpha2", "served": True, "storage": True, "schema": schema}]}}
+        return api.request("PATCH", api.path("crd", name), patch, {"Content-Type": "application/merge-patch+json"})
+
+    assert replace_versions("tlsroutes").body["status"]["storedVersions"] == ["v1alpha2"]
+    api.wait_condition("crd", "grpcroutes.gateway.networking.k8s.io", "Established")
+    api.create(manifest("GRPCRoute", "in-use", "gateway.networking.k8s.io/v1", spec={}))
+    assert "migrate all stored objects" in replace_versions("grpcroutes").text
+
+
 def test_a_load_balancer_needs_no_metallb(user):
     script(user, "kind export kubeconfig; if ! kind version | grep -q skiff; then docker network inspect kind; fi")
     api = user.kind_api("kind")

@@ -2,6 +2,7 @@
 #include "skiff/api/client/conversion_ca.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/controlplane/registry/scan.hpp"
 #include "skiff/lib/base/offload.hpp"
 #include "storage/keys.hpp"
@@ -25,6 +26,24 @@ bool has_webhook(Definition crd) {
 
 const api::String& ca_bundle_of(Definition crd) {
   return crd.spec().conversion().webhook().client_config().ca_bundle();
+}
+
+// A built-in CRD that has no objects gives way to one with other versions, such as those of an
+// earlier release, which a cluster without the built-in one would accept.
+Result<void> forget_unused_builtin_versions(Call& call, Value& doc, const Value& old) {
+  const auto is_builtin = [&](const ReplaceableRule& rule) { return rule(call.resource, old); };
+  if (std::ranges::none_of(call.core.options.extensions.replaceable, is_builtin)) return {};
+  const auto spec = Definition(old).spec();
+  const std::set<std::string> names = version_names(Definition(doc));
+  std::vector<std::string> stored = api::to_vector(Definition(doc).status().stored_versions());
+  if (std::erase_if(stored, [&](const auto& name) { return !names.contains(name); }) == 0)
+    return {};
+  const auto objects = store::Range::prefix(keys::of(spec.group(), spec.names().plural(), "", ""));
+  SKIFF_TRY(const store::Page page, call.core.store.range(objects, 1, 0, store::Detail::deferred));
+  if (!page.items.empty()) return {};
+  call.dependencies.guards.push_back({objects, 0});
+  api::edit<Definition>(doc).status().set_stored_versions(stored);
+  return {};
 }
 
 }  // namespace
@@ -61,6 +80,7 @@ Result<void> on_create(Call&, Value& doc) {
 // not list it. Validation rejects the removal of a version that is added here.
 Result<void> on_update(Call& call, Value& doc, const Value& old) {
   SKIFF_CHECK(on_create(call, doc));
+  SKIFF_CHECK(forget_unused_builtin_versions(call, doc, old));
   const Definition before(old);
   const bool had_webhook = has_webhook(before), keeps_webhook = has_webhook(Definition(doc));
   if (!had_webhook && !keeps_webhook) return {};
