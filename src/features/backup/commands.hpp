@@ -9,5 +9,7 @@ namespace skiff::backup {
 Result<int> snapshot_main(cmdutil::CommandLine& line);
 // `skiff fork`.
 Result<int> fork_main(cmdutil::CommandLine& line);
+// The child of PausedPods.
+Result<int> resume_pods_main(cmdutil::CommandLine& line);
 
 }  // namespace skiff::backup

@@ -1,7 +1,6 @@
 #include "encrypted_snapshot.hpp"
 
-#include <archive.h>
-#include <archive_entry.h>
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mman.h>
 
@@ -27,11 +26,15 @@ namespace fs = std::filesystem;
 using api::Value;
 using store::SnapshotInfo;
 
-constexpr int kFormat = 1;
-constexpr std::size_t kChunkBytes = 256 * 1024;
+constexpr int kFormat = 1, kFormatWithData = 2;
+constexpr std::size_t kDataPartBytes = 1U << 20U;
+constexpr std::size_t kAgeHeaderBytes = 2048;  // more than any valid header
+constexpr off_t kMaxContentsBytes = 16 << 20;
 constexpr std::uint64_t kMaxKeyFileBytes = 1U << 20U;
 constexpr const char* kMetadataEntry = "about.json";
 constexpr const char* kSnapshotEntry = "state.snapshot";
+constexpr const char* kContentsEntry = "contents.json";
+constexpr std::string_view kDataPrefix = "data/";
 constexpr std::string_view kKeysPrefix = "pki/";
 constexpr std::string_view kEncryptionKeys = "encryption.keys";
 
@@ -49,68 +52,17 @@ struct ArchiveMetadata {
   }
 };
 
-// Encrypts the archive while writing it to the file.
-class Writer {
- public:
-  Writer(Random& random, const std::string& passphrase, const std::string& path)
-      : encryptor_(random, passphrase), file_(path), archive_(archive_write_new()) {}
-  ~Writer() { archive_write_free(archive_); }
-  Writer(const Writer&) = delete;
-  Writer& operator=(const Writer&) = delete;
+sys::TreeEntry snapshot_file(std::string path, WallTime time) {
+  return {.path = std::move(path),
+          .mode = S_IFREG | 0600,
+          .modified = {std::chrono::system_clock::to_time_t(time), 0}};
+}
 
-  Result<void> open() {
-    SKIFF_CHECK(file_.open());
-    archive_write_set_format_pax_restricted(archive_);
-    archive_write_set_bytes_in_last_block(archive_, 1);
-    return check(archive_write_open(archive_, this, nullptr, write_callback, nullptr));
-  }
-  Result<void> begin(const std::string& name, std::uint64_t size, WallTime time) {
-    const std::unique_ptr<archive_entry, void (*)(archive_entry*)> entry(archive_entry_new(),
-                                                                         archive_entry_free);
-    archive_entry_set_pathname(entry.get(), name.c_str());
-    archive_entry_set_size(entry.get(), static_cast<la_int64_t>(size));
-    archive_entry_set_filetype(entry.get(), AE_IFREG);
-    archive_entry_set_perm(entry.get(), 0600);
-    archive_entry_set_mtime(entry.get(), std::chrono::system_clock::to_time_t(time), 0);
-    return check(archive_write_header(archive_, entry.get()));
-  }
-  Result<void> data(std::string_view bytes) {
-    const la_ssize_t n = archive_write_data(archive_, bytes.data(), bytes.size());
-    return check(n == static_cast<la_ssize_t>(bytes.size()) ? ARCHIVE_OK : ARCHIVE_FATAL);
-  }
-  Result<void> add(const std::string& name, const std::string& text, WallTime time) {
-    SKIFF_CHECK(begin(name, text.size(), time));
-    return data(text);
-  }
-  // Completes and syncs the temporary file. The caller commits it.
-  Result<void> close() {
-    SKIFF_CHECK(check(archive_write_close(archive_)));
-    SKIFF_CHECK(file_.write(encryptor_.finish()));
-    return file_.sync();
-  }
-  files::AtomicFile& file() noexcept { return file_; }
-
- private:
-  static la_ssize_t write_callback(archive* /*archive*/, void* self, const void* bytes,
-                                   std::size_t size) {
-    auto* writer = static_cast<Writer*>(self);
-    const std::string_view text(static_cast<const char*>(bytes), size);
-    writer->write_result_ = writer->file_.write(writer->encryptor_.add(text));
-    return writer->write_result_ ? static_cast<la_ssize_t>(size) : -1;
-  }
-  Result<void> check(int code) const {
-    if (!write_result_) return write_result_;  // a full disk
-    if (code == ARCHIVE_OK) return {};
-    const char* reason = archive_error_string(archive_);
-    return Error{Code::internal,
-                 reason != nullptr ? reason : "failed to write the snapshot archive"};
-  }
-
-  pki::AgeEncryptor encryptor_;
-  files::AtomicFile file_;
-  archive* archive_;
-  Result<void> write_result_;
-};
+Result<UniqueFd> open_snapshot_file(const std::string& path) {
+  UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!fd) return errno_error(errno, "failed to read " + path);
+  return fd;
+}
 
 // Reads a file that a start does not need, such as a certificate that it can issue again.
 Result<std::string> read_replaceable(const fs::path& path) {
@@ -122,7 +74,13 @@ Result<std::string> read_replaceable(const fs::path& path) {
   return files::read(path, kMaxKeyFileBytes);
 }
 
-Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
+Result<void> check_cluster_keys(const membership::PkiFiles& files, const SnapshotInfo& info) {
+  SKIFF_TRY(const auto cluster, membership::ClusterPki::parse(files, "pki"));
+  if (info.cluster.empty() || info.cluster == cluster.permanent_id) return {};
+  return invalid("pki/cluster-id does not match the saved state");
+}
+
+Result<void> add_keys(ArchiveWriter& writer, const ClusterKeys& keys, WallTime time) {
   membership::PkiFiles all = keys.cluster;
   if (!keys.encryption.empty()) all.emplace(kEncryptionKeys, keys.encryption);
   for (const std::string& name : files::list_or_empty(keys.directory)) {
@@ -140,71 +98,83 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
     }
   }
   for (const auto& [name, text] : all)
-    SKIFF_CHECK(writer.add(std::string(kKeysPrefix) + name, text, time));
+    SKIFF_CHECK(writer.add_text(snapshot_file(std::string(kKeysPrefix) + name, time), text));
   return {};
 }
 
-Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
-  SKIFF_CHECK(writer.begin(kSnapshotEntry, info.bytes, info.time));
-  std::ifstream in(info.path, std::ios::binary);
-  std::string chunk(kChunkBytes, '\0');
-  std::uint64_t left = info.bytes;
-  while (left > 0) {
-    in.read(chunk.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kChunkBytes)));
-    const auto n = static_cast<std::size_t>(in.gcount());
-    if (n == 0) return Error{Code::internal, "failed to read " + info.path};
-    SKIFF_CHECK(writer.data(std::string_view(chunk).substr(0, n)));
-    left -= n;
-  }
-  return {};
+Result<void> add_snapshot(ArchiveWriter& writer, const SnapshotInfo& info) {
+  SKIFF_TRY(const UniqueFd fd, open_snapshot_file(info.path));
+  sys::TreeEntry entry = snapshot_file(kSnapshotEntry, info.time);
+  entry.size = static_cast<off_t>(info.bytes);
+  return writer.add_whole(entry, fd.get());
 }
 
-// Supplies decrypted data to libarchive.
+Result<SnapshotContents> add_data(ArchiveWriter& writer, const SnapshotInfo& info,
+                                  const NodeData& data, store::EncryptorPtr encryptor) {
+  std::string part;
+  std::uint64_t parts = 0;
+  const auto flush = [&]() -> Result<void> {
+    const std::string name = fmt::format("{}{:08}", kDataPrefix, parts++);
+    SKIFF_CHECK(writer.add_text(snapshot_file(name, info.time), part));
+    part.clear();
+    return {};
+  };
+  const auto append = [&](std::string_view bytes) {
+    part += bytes;
+    return part.size() < kDataPartBytes ? Result<void>() : flush();
+  };
+  SKIFF_TRY(SnapshotContents contents,
+            write_data_archive(data, info.path, std::move(encryptor), append));
+  SKIFF_CHECK(flush());
+  SKIFF_CHECK(
+      writer.add_text(snapshot_file(kContentsEntry, info.time), api::record_json(contents) + "\n"));
+  return contents;
+}
+
 class DecryptingSource {
  public:
-  DecryptingSource(const std::string& path, const std::string& passphrase)
-      : path_(path),
-        file_(path, std::ios::binary),
-        decryptor_(passphrase),
-        chunk_(kChunkBytes, '\0') {}
+  DecryptingSource(ByteSource source, std::string name, Passphrase passphrase)
+      : source_(std::move(source)), name_(std::move(name)), passphrase_(std::move(passphrase)) {}
 
-  Result<void> check_open() const {
-    return file_.is_open() ? Result<void>() : errno_error(errno, "failed to read " + path_);
-  }
   // The next plain bytes; empty at the proper end.
   Result<std::string_view> next() {
-    while (!ended_ && !failure_) {
-      file_.read(chunk_.data(), static_cast<std::streamsize>(chunk_.size()));
-      const auto n = static_cast<std::size_t>(file_.gcount());
-      ended_ = n == 0;
-      bytes_ += n;
-      auto plain =
-          ended_ ? decryptor_.finish() : decryptor_.add(std::string_view(chunk_).substr(0, n));
-      if (!plain) {
-        failure_ = annotate(plain.error(), path_);
-        break;
-      }
-      plain_ = std::move(*plain);
-      if (!plain_.empty()) return std::string_view(plain_);
+    for (plain_.clear(); plain_.empty() && !ended_ && !failure_;) {
+      Result<std::string> plain = decryptor_ ? decrypt_next() : decrypt_header();
+      if (!plain) failure_ = plain.error();
+      if (plain) plain_ = std::move(*plain);
     }
     if (failure_) return *failure_;
-    return std::string_view();
+    return std::string_view(plain_);
   }
   const std::optional<Error>& failure() const noexcept { return failure_; }
   std::uint64_t bytes() const noexcept { return bytes_; }
 
-  static la_ssize_t read_callback(archive* /*archive*/, void* self, const void** bytes) {
-    const auto part = static_cast<DecryptingSource*>(self)->next();
-    if (!part) return -1;
-    *bytes = part->data();
-    return static_cast<la_ssize_t>(part->size());
+ private:
+  Result<std::string> decrypt_header() {
+    std::string start;
+    while (start.size() < kAgeHeaderBytes) {
+      SKIFF_TRY(const std::string_view bytes, source_());
+      if (bytes.empty()) break;
+      start += bytes;
+    }
+    bytes_ = start.size();
+    Result<std::string> plain = decryptor_.emplace(passphrase_.text).add(start);
+    if (!plain && plain.error().code == Code::unauthorized)
+      plain = decryptor_.emplace(passphrase_.alternative()).add(start);
+    return annotate(std::move(plain), name_);
   }
 
- private:
-  std::string path_;
-  std::ifstream file_;
-  pki::AgeDecryptor decryptor_;
-  std::string chunk_;
+  Result<std::string> decrypt_next() {
+    SKIFF_TRY(const std::string_view bytes, source_());
+    ended_ = bytes.empty();
+    bytes_ += bytes.size();
+    return annotate(ended_ ? decryptor_->finish() : decryptor_->add(bytes), name_);
+  }
+
+  ByteSource source_;
+  std::string name_;
+  Passphrase passphrase_;
+  std::optional<pki::AgeDecryptor> decryptor_;
   std::string plain_;
   std::optional<Error> failure_;
   std::uint64_t bytes_ = 0;
@@ -219,39 +189,34 @@ bool is_key_name(std::string_view name) {
 
 class Reader {
  public:
-  Reader(const std::string& path, const std::string& passphrase, std::string directory)
+  Reader(ByteSource source, const std::string& path, const Passphrase& passphrase,
+         std::string directory)
       : path_(path),
-        source_(path, passphrase),
-        directory_(std::move(directory)),
-        archive_(archive_read_new()) {}
-  ~Reader() { archive_read_free(archive_); }
-  Reader(const Reader&) = delete;
-  Reader& operator=(const Reader&) = delete;
+        source_(std::move(source), path, passphrase),
+        directory_(std::move(directory)) {}
 
   // Without a directory, run() writes the state to `fd`.
   void copy_state_to(int fd) noexcept { state_fd_ = fd; }
   const std::optional<std::string>& root_keys() const noexcept { return root_keys_; }
 
-  Result<EncryptedSnapshot> run() {
-    SKIFF_CHECK(source_.check_open());
-    archive_read_support_format_tar(archive_);
-    if (archive_read_open(archive_, &source_, nullptr, DecryptingSource::read_callback, nullptr) !=
-        ARCHIVE_OK) {
-      return read_error();
-    }
-    for (;;) {
-      archive_entry* entry = nullptr;
-      const int code = archive_read_next_header(archive_, &entry);
-      if (code == ARCHIVE_EOF) break;
-      if (code != ARCHIVE_OK) return read_error();
-      SKIFF_CHECK(extract_entry(entry));
-    }
+  Result<EncryptedSnapshot> run(const ReadData& read_data = nullptr) {
+    auto opened =
+        ArchiveReader::open(std::bind_front(&DecryptingSource::next, &source_), Compression::none);
+    if (!opened) return read_error();
+    archive_ = std::move(*opened);
+    SKIFF_CHECK(advance());
+    while (entry_ && !is_at_data()) SKIFF_CHECK(extract_entry());
+    if (entry_ && (out_.info.format != kFormatWithData || !has_snapshot_)) return malformed_error();
+    if (entry_ && read_data) SKIFF_CHECK(read_data(out_.info, [this] { return next_data(); }));
+    while (is_at_data()) SKIFF_CHECK(advance());
+    if (entry_) SKIFF_CHECK(read_contents());
     // Read past the end of the archive to authenticate the final encrypted chunk.
     for (;;) {
       SKIFF_TRY(const std::string_view rest, source_.next());
       if (rest.empty()) break;
     }
-    if (out_.info.format != kFormat || !has_snapshot_) return malformed_error();
+    if (out_.info.format != (out_.contents ? kFormatWithData : kFormat) || !has_snapshot_)
+      return malformed_error();
     if (const Result<void> usable = check_keys(); !usable) {
       return invalid(
           fmt::format("a server would not start from {}: {}", path_, usable.error().message));
@@ -268,27 +233,66 @@ class Reader {
   Error read_error() const { return source_.failure() ? *source_.failure() : malformed_error(); }
 
   Result<void> check_keys() const {
-    SKIFF_TRY(const auto cluster, membership::ClusterPki::parse(cluster_files_, "pki"));
-    if (!out_.info.cluster.empty() && out_.info.cluster != cluster.permanent_id) {
-      return invalid("pki/cluster-id does not match the saved state");
-    }
+    SKIFF_CHECK(check_cluster_keys(cluster_files_, out_.info));
     if (root_keys_)
       SKIFF_CHECK(annotate(pki::EncryptionKeys::parse(*root_keys_), "pki/encryption.keys"));
     return {};
   }
 
-  Result<void> extract_entry(archive_entry* entry) {
-    const char* raw = archive_entry_pathname(entry);
-    const std::string name = raw == nullptr ? "" : raw;
-    if (archive_entry_filetype(entry) != AE_IFREG) return malformed_error();
-    if (name == kSnapshotEntry) return extract_snapshot();
-    const auto size = static_cast<std::uint64_t>(archive_entry_size(entry));
-    if ((name != kMetadataEntry && !is_key_name(name)) || size > kMaxKeyFileBytes)
-      return malformed_error();
-    std::string text(size, '\0');
-    if (archive_read_data(archive_, text.data(), size) != static_cast<la_ssize_t>(size)) {
-      return read_error();
+  Result<void> advance() {
+    auto next = archive_->next();
+    if (!next) return read_error();
+    entry_ = std::move(*next);
+    const bool is_file = !entry_ || (S_ISREG(entry_->mode) && entry_->hard_link_target.empty());
+    return is_file ? Result<void>() : malformed_error();
+  }
+
+  bool is_at_data() const { return entry_ && entry_->path.starts_with(kDataPrefix); }
+
+  Result<std::string_view> next_data() {
+    while (is_at_data()) {
+      const Result<std::string_view> bytes = archive_->read();
+      if (!bytes) return read_error();
+      if (!bytes->empty()) return bytes;
+      SKIFF_CHECK(advance());
     }
+    return std::string_view();
+  }
+
+  // Also goes on to the next entry.
+  Result<void> copy_entry(const ByteSink& sink) {
+    for (;;) {
+      const Result<std::string_view> bytes = archive_->read();
+      if (!bytes) return read_error();
+      if (bytes->empty()) return advance();
+      SKIFF_CHECK(sink(*bytes));
+    }
+  }
+
+  Result<std::string> read_text(off_t max_bytes) {
+    if (entry_->size > max_bytes) return malformed_error();
+    std::string text;
+    SKIFF_CHECK(copy_entry([&](std::string_view bytes) {
+      text += bytes;
+      return Result<void>();
+    }));
+    return text;
+  }
+
+  Result<void> read_contents() {
+    if (entry_->path != kContentsEntry) return malformed_error();
+    SKIFF_TRY(const std::string text, read_text(kMaxContentsBytes));
+    auto contents = api::parse_record<SnapshotContents>(text);
+    if (!contents || entry_) return malformed_error();
+    out_.contents = std::move(*contents);
+    return {};
+  }
+
+  Result<void> extract_entry() {
+    const std::string name = entry_->path;
+    if (name == kSnapshotEntry) return extract_snapshot();
+    if (name != kMetadataEntry && !is_key_name(name)) return malformed_error();
+    SKIFF_TRY(const std::string text, read_text(kMaxKeyFileBytes));
     if (name == kMetadataEntry) return read_metadata(text);
     const std::string file = name.substr(kKeysPrefix.size());
     if (file == kEncryptionKeys) root_keys_ = text;
@@ -308,24 +312,20 @@ class Reader {
   Result<void> extract_snapshot() {
     has_snapshot_ = true;
     if (directory_.empty()) {
-      const int code = state_fd_ < 0 ? archive_read_data_skip(archive_)
-                                     : archive_read_data_into_fd(archive_, state_fd_);
-      return code == ARCHIVE_OK ? Result<void>() : read_error();
+      if (state_fd_ < 0) return advance();
+      return copy_entry([this](auto bytes) { return files::write_all(state_fd_, bytes, path_); });
     }
     files::AtomicFile file(directory_ + "/" + kSnapshotEntry);
     SKIFF_CHECK(file.open());
-    std::string chunk(kChunkBytes, '\0');
-    while (const la_ssize_t n = archive_read_data(archive_, chunk.data(), chunk.size())) {
-      if (n < 0) return read_error();
-      SKIFF_CHECK(file.write(std::string_view(chunk).substr(0, static_cast<std::size_t>(n))));
-    }
+    SKIFF_CHECK(copy_entry(std::bind_front(&files::AtomicFile::write, &file)));
     return file.commit();
   }
 
   std::string path_;
   DecryptingSource source_;
   std::string directory_;
-  archive* archive_;
+  std::unique_ptr<ArchiveReader> archive_;
+  std::optional<sys::TreeEntry> entry_;  // the current one
   EncryptedSnapshot out_;
   bool has_snapshot_ = false;
   int state_fd_ = -1;
@@ -333,16 +333,18 @@ class Reader {
   membership::PkiFiles cluster_files_;
 };
 
-Result<SnapshotInfo> verify_with_keys(const std::string& path, const std::string& root_keys) {
+Result<store::EncryptorPtr> decryptor_for(const std::string& root_keys) {
   SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
-  return verify_snapshot(path, membership::Encryption::decryptor(keys, "pki/encryption.keys"));
+  return membership::Encryption::decryptor(keys, "pki/encryption.keys");
 }
 
-template <class Read>
-auto try_passphrase(const Passphrase& passphrase, const Read& read) {
-  auto result = read(passphrase.text);
-  if (result || result.error().code != Code::unauthorized) return result;
-  return read(passphrase.alternative());
+DiskOutput::Reserve reserve_of(int fd, const IncludedData* data) {
+  struct stat file {
+  }, node{};
+  const bool is_on_node_disk = data != nullptr && ::fstat(fd, &file) == 0 &&
+                               ::stat(data->node.data_dir.c_str(), &node) == 0 &&
+                               file.st_dev == node.st_dev;
+  return is_on_node_disk ? DiskOutput::Reserve::for_pods : DiskOutput::Reserve::none;
 }
 
 }  // namespace
@@ -375,24 +377,20 @@ Error missing_root_keys() {
       "the original server");
 }
 
-static Result<SnapshotInfo> verify_in_memory(const std::string& path, const std::string& passphrase,
-                                             store::EncryptorPtr encryptor) {
+Result<EncryptedSnapshot> verify_encrypted(const std::string& path, const Passphrase& passphrase,
+                                           store::EncryptorPtr encryptor) {
   const UniqueFd memory(::memfd_create("snapshot", MFD_CLOEXEC));
   if (memory.get() < 0) return errno_error(errno, "failed to create a file in memory");
-  Reader reader(path, passphrase, "");
+  SKIFF_TRY(const UniqueFd file, open_snapshot_file(path));
+  Reader reader(read_from(file.get(), path), path, passphrase, "");
   reader.copy_state_to(memory.get());
-  SKIFF_TRY(const EncryptedSnapshot opened, reader.run());
-  const std::string state = fmt::format("/proc/self/fd/{}", memory.get());
-  if (!reader.root_keys() && !encryptor) return missing_root_keys();
-  SKIFF_CHECK(reader.root_keys() ? verify_with_keys(state, *reader.root_keys())
-                                 : verify_snapshot(state, std::move(encryptor)));
-  return opened.info;
-}
-
-Result<SnapshotInfo> verify_encrypted(const std::string& path, const Passphrase& passphrase,
-                                      store::EncryptorPtr encryptor) {
-  return try_passphrase(
-      passphrase, [&](const std::string& text) { return verify_in_memory(path, text, encryptor); });
+  SKIFF_TRY(EncryptedSnapshot opened, reader.run());
+  if (reader.root_keys()) {
+    SKIFF_TRY(encryptor, decryptor_for(*reader.root_keys()));
+  }
+  if (!encryptor) return missing_root_keys();
+  SKIFF_CHECK(verify_snapshot(fmt::format("/proc/self/fd/{}", memory.get()), std::move(encryptor)));
+  return opened;
 }
 
 bool is_encrypted(const std::string& path) {
@@ -402,34 +400,83 @@ bool is_encrypted(const std::string& path) {
   return begin == pki::kAgeMagic;
 }
 
-Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
-                              const ClusterKeys& keys, const std::string& snapshot,
-                              const std::string& path) {
-  SKIFF_TRY(const SnapshotInfo info, keys.encryption.empty()
-                                         ? store::check_snapshot(snapshot)
-                                         : verify_with_keys(snapshot, keys.encryption));
+Result<EncryptedSnapshot> write_encrypted(Random& random, const std::string& passphrase,
+                                          const ClusterKeys& keys, const std::string& snapshot,
+                                          const IncludedData* data, const ByteSink& sink) {
+  store::EncryptorPtr state_keys = data != nullptr ? data->encryptor : nullptr;
+  if (!keys.encryption.empty()) {
+    SKIFF_TRY(state_keys, decryptor_for(keys.encryption));
+  }
+  SKIFF_TRY(const SnapshotInfo info,
+            state_keys ? verify_snapshot(snapshot, state_keys) : store::check_snapshot(snapshot));
+  // An upload is not read back.
+  SKIFF_CHECK(annotate(check_cluster_keys(keys.cluster, info),
+                       "a server would not start from the snapshot"));
   ArchiveMetadata metadata{info};
-  metadata.info.format = kFormat;
+  metadata.info.format = data != nullptr ? kFormatWithData : kFormat;
   metadata.info.time = std::chrono::floor<std::chrono::seconds>(info.time);
   if (keys.settings.is_object()) metadata.settings = keys.settings;
-  Writer writer(random, passphrase, path);
-  SKIFF_CHECK(writer.open());
-  SKIFF_CHECK(writer.add(kMetadataEntry, api::record_json(metadata) + "\n", info.time));
-  SKIFF_CHECK(add_keys(writer, keys, info.time));
-  SKIFF_CHECK(add_snapshot(writer, info));
-  SKIFF_CHECK(writer.close());
-  SKIFF_CHECK(Reader(writer.file().temporary_path(), passphrase, "").run());
-  return writer.file().commit();
+  EncryptedSnapshot out{info, keys.settings, std::nullopt};
+  out.info.bytes = 0;
+  const auto write = [&](const std::string& bytes) {
+    out.info.bytes += bytes.size();
+    return sink(bytes);
+  };
+  pki::AgeEncryptor encryptor(random, passphrase);
+  const auto encrypt = [&](std::string_view bytes) { return write(encryptor.add(bytes)); };
+  SKIFF_TRY(const auto writer, ArchiveWriter::open(encrypt, Compression::none));
+  SKIFF_CHECK(writer->add_text(snapshot_file(kMetadataEntry, info.time),
+                               api::record_json(metadata) + "\n"));
+  SKIFF_CHECK(add_keys(*writer, keys, info.time));
+  SKIFF_CHECK(add_snapshot(*writer, info));
+  if (data != nullptr) {
+    SKIFF_TRY(out.contents, add_data(*writer, info, data->node, state_keys));
+  }
+  SKIFF_CHECK(writer->close());
+  SKIFF_CHECK(write(encryptor.finish()));
+  return out;
 }
 
-Result<EncryptedSnapshot> check_encrypted(const std::string& path, const Passphrase& passphrase) {
-  return decrypt_snapshot(path, passphrase, "");
+Result<EncryptedSnapshot> encrypt_snapshot(Random& random, const std::string& passphrase,
+                                           const ClusterKeys& keys, const std::string& snapshot,
+                                           const std::string& path, const IncludedData* data) {
+  files::AtomicFile file(path);
+  SKIFF_CHECK(file.open());
+  DiskOutput disk(file.fd(), path, reserve_of(file.fd(), data));
+  const auto write = [&](std::string_view bytes) -> Result<void> {
+    SKIFF_CHECK(file.write(bytes));
+    return disk.account(bytes.size());
+  };
+  SKIFF_TRY(EncryptedSnapshot out,
+            write_encrypted(random, passphrase, keys, snapshot, data, write));
+  SKIFF_CHECK(file.sync());
+  SKIFF_CHECK(check_encrypted(file.temporary_path(), {passphrase},
+                              data != nullptr ? data->node.proceed : nullptr));
+  SKIFF_CHECK(file.commit());
+  return out;
+}
+
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const Passphrase& passphrase,
+                                          const Proceed& proceed) {
+  SKIFF_TRY(const UniqueFd file, open_snapshot_file(path));
+  const auto read = [&, next = read_from(file.get(), path)]() -> Result<std::string_view> {
+    if (proceed) SKIFF_CHECK(proceed());
+    return next();
+  };
+  return decrypt_stream(read, path, passphrase, "", nullptr);
 }
 
 Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const Passphrase& passphrase,
-                                           const std::string& directory) {
-  return try_passphrase(
-      passphrase, [&](const std::string& text) { return Reader(path, text, directory).run(); });
+                                           const std::string& directory,
+                                           const ReadData& read_data) {
+  SKIFF_TRY(const UniqueFd file, open_snapshot_file(path));
+  return decrypt_stream(read_from(file.get(), path), path, passphrase, directory, read_data);
+}
+
+Result<EncryptedSnapshot> decrypt_stream(const ByteSource& source, const std::string& name,
+                                         const Passphrase& passphrase, const std::string& directory,
+                                         const ReadData& read_data) {
+  return Reader(source, name, passphrase, directory).run(read_data);
 }
 
 }  // namespace skiff::backup

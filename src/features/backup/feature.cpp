@@ -6,6 +6,7 @@
 #include "commands.hpp"
 #include "later_snapshots.hpp"
 #include "lost_objects.hpp"
+#include "paused_pods.hpp"
 #include "recovery.hpp"
 #include "routes.hpp"
 #include "server_snapshots.hpp"
@@ -25,7 +26,9 @@ class BackupFeature final : public Feature, public membership::StateCopies {
     return {{"fork", fork_main, Command::Section::management,
              "run a temporary copy of the cluster on another port"},
             {"snapshot", snapshot_main, Command::Section::management,
-             "back up and restore cluster state, using files or S3"}};
+             "back up and restore the cluster and its volumes, using files or S3"},
+            {kResumeCommand, resume_pods_main, Command::Section::hidden, "",
+             Command::Invocation::helper_process}};
   }
 
   void add_flags(cmdutil::Flags& flags, Role role) override {
@@ -64,8 +67,11 @@ class BackupFeature final : public Feature, public membership::StateCopies {
   }
 
   Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
-    supervise(server.env, "snapshots", group,
-              [this, server](TaskGroup& tasks) { snapshots_->start(tasks, server.registry); });
+    supervise(server.env, "snapshots", group, [this, server](TaskGroup& tasks) {
+      snapshots_->start(tasks, server.registry);
+      if (server.scope.node)
+        tasks.spawn("paused pods", resume_abandoned_pods(server.env, server.options.data_dir));
+    });
     return {};
   }
 
@@ -83,6 +89,7 @@ class BackupFeature final : public Feature, public membership::StateCopies {
     for (const std::string& failure : snapshots_->failures()) {
       status.member("snapshotTroubles").push_back(failure);
     }
+    for (const std::string& note : snapshots_->notes()) status.member("notes").push_back(note);
   }
 
   std::string recovery_advice(const daemon::NodeOptions& server) const override {
@@ -106,6 +113,7 @@ class BackupFeature final : public Feature, public membership::StateCopies {
     advice += fmt::format(
         "to restore the newest snapshot, run: skiff snapshot restore {}/{} --data-dir {}",
         directory, snapshots.back(), server.data_dir);
+    if (settings_.volumes) advice += " --keep-volumes";
     if (snapshots.back().ends_with(kEncryptedSuffix)) return advice;
     return advice + " (it does not contain the keys in " + server.data_dir + "/pki)";
   }

@@ -9,10 +9,11 @@
 
 #include "encrypted_snapshot.hpp"
 #include "lost_objects.hpp"
+#include "restored_data.hpp"
 #include "rotated_ca.hpp"
+#include "s3_streams.hpp"
 #include "s3_upload.hpp"
 #include "skiff/features/backup/staging_directory.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -45,6 +46,7 @@ struct VerifiedSnapshot {
   std::string snapshot;  // the file with its records
   std::string pki;       // cluster keys from the snapshot; "" if it has none
   api::Value settings;
+  std::optional<SnapshotContents> contents;
 };
 
 // Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
@@ -109,29 +111,16 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
   return names.back();
 }
 
-// Returns the path of the snapshot, after downloading it into `stage` if it is in S3.
-Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
-  std::error_code ec;
-  if (!s3::ObjectUrl::has_scheme(r.path)) {
-    if (!fs::is_directory(r.path, ec)) co_return r.path;
-    SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.path), r.path));
-    co_return r.path + "/" + name;
+Task<Result<std::string>> find_object(s3::Bucket* bucket, s3::ObjectUrl location) {
+  if (names_file(location)) co_return location.key;
+  const std::string prefix = folder_prefix(location);
+  SKIFF_CO_TRY(const auto objects, co_await bucket->list(prefix));
+  std::vector<std::string> names;
+  for (const s3::Object& o : objects) {
+    if (o.key.ends_with(kEncryptedSuffix)) names.push_back(o.key.substr(prefix.size()));
   }
-  SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.path));
-  SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
-  s3::Bucket bucket(env, location.bucket, r.s3);
-  if (!names_file(location)) {
-    SKIFF_CO_TRY(const auto objects, co_await bucket.list(folder_prefix(location)));
-    std::vector<std::string> names;
-    for (const s3::Object& o : objects)
-      names.push_back(o.key.substr(folder_prefix(location).size()));
-    SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.path));
-    location.key = folder_prefix(location) + name;
-  }
-  print_out("fetching {}\n", location.to_string());
-  const std::string file = stage + "/fetched";
-  SKIFF_CO_CHECK(co_await bucket.get(location.key, file));
-  co_return file;
+  SKIFF_CO_TRY(const std::string name, newest(std::move(names), location.to_string()));
+  co_return prefix + name;
 }
 
 // Reads a passphrase without echo. Ctrl-C is read as a character, because a signal would leave echo
@@ -160,24 +149,72 @@ Result<Passphrase> prompt_passphrase() {
   return Passphrase{std::move(out)};
 }
 
-Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::string& file,
-                                            const std::string& stage) {
-  VerifiedSnapshot out;
-  out.snapshot = file;
-  if (!is_encrypted(file)) {
-    SKIFF_TRY(out.info, store::check_snapshot(file));
-    SKIFF_CHECK(check_local_keys(r.data_dir));
-    return out;
+Result<Passphrase> find_passphrase(const RestoreRequest& r) {
+  return r.passphrase_file.empty() ? prompt_passphrase()
+                                   : read_passphrase(r.passphrase_file, false);
+}
+
+Result<VerifiedSnapshot> verify_extracted(EncryptedSnapshot encrypted, const std::string& stage) {
+  const std::string snapshot = stage + "/state.snapshot";
+  SKIFF_TRY(SnapshotInfo info, store::check_snapshot(snapshot));
+  return VerifiedSnapshot{std::move(info), snapshot, stage + "/pki", std::move(encrypted.settings),
+                          std::move(encrypted.contents)};
+}
+
+Result<VerifiedSnapshot> read_local(const RestoreRequest& r, const std::string& stage,
+                                    const ReadData& read_data) {
+  std::string file = r.path;
+  if (std::error_code ec; fs::is_directory(r.path, ec)) {
+    SKIFF_TRY(const std::string name, newest(list_snapshots(r.path), r.path));
+    file += "/" + name;
   }
-  SKIFF_TRY(const Passphrase passphrase, r.passphrase_file.empty()
-                                             ? prompt_passphrase()
-                                             : read_passphrase(r.passphrase_file, false));
-  SKIFF_TRY(EncryptedSnapshot encrypted, decrypt_snapshot(file, passphrase, stage));
-  out.snapshot = stage + "/state.snapshot";
-  out.pki = stage + "/pki";
-  SKIFF_TRY(out.info, store::check_snapshot(out.snapshot));
-  out.settings = std::move(encrypted.settings);
-  return out;
+  if (!is_encrypted(file)) {
+    SKIFF_TRY(SnapshotInfo info, store::check_snapshot(file));
+    SKIFF_CHECK(check_local_keys(r.data_dir));
+    return VerifiedSnapshot{.info = std::move(info), .snapshot = file};
+  }
+  SKIFF_TRY(const Passphrase passphrase, find_passphrase(r));
+  SKIFF_TRY(EncryptedSnapshot encrypted, decrypt_snapshot(file, passphrase, stage, read_data));
+  return verify_extracted(std::move(encrypted), stage);
+}
+
+Task<Result<VerifiedSnapshot>> read_remote(Env env, RestoreRequest r, std::string stage,
+                                           ReadData read_data) {
+  SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.path));
+  SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, location.bucket, r.s3);
+  SKIFF_CO_TRY(location.key, co_await find_object(&bucket, location));
+  print_out("fetching {}\n", location.to_string());
+  SKIFF_CO_TRY(const Passphrase passphrase, find_passphrase(r));
+  EncryptedSnapshot encrypted;
+  const auto decrypt = [&](const ByteSource& source) -> Result<void> {
+    SKIFF_TRY(encrypted,
+              decrypt_stream(source, location.to_string(), passphrase, stage, read_data));
+    return {};
+  };
+  SKIFF_CO_CHECK(co_await download_stream(&bucket, location.key, decrypt));
+  co_return verify_extracted(std::move(encrypted), stage);
+}
+
+// Extracts the state and the keys into `stage`, and the rest into `data`.
+Task<Result<VerifiedSnapshot>> read_snapshot_at(Env env, RestoreRequest r, std::string stage,
+                                                RestoredData* data) {
+  const ReadData read_data = [&](const SnapshotInfo& info, ByteSource archive) -> Result<void> {
+    SKIFF_CHECK(check_same_cluster(info, r));  // before the long part
+    return r.keep_volumes ? Result<void>() : data->extract(std::move(archive));
+  };
+  if (!s3::ObjectUrl::has_scheme(r.path)) co_return read_local(r, stage, read_data);
+  co_return co_await read_remote(env, r, stage, read_data);
+}
+
+// The data directory is about to get the name of the node that the volumes belong to.
+Result<void> check_same_node(const SnapshotContents& contents, const RestoreRequest& r) {
+  const std::string own = daemon::NodeRecord::read(r.data_dir).node_name;
+  if (own.empty() || own == contents.node || r.force) return {};
+  return bad_request(
+      fmt::format("{} has the volumes of node {}, but {} belongs to node {}; use --keep-volumes to "
+                  "restore only the objects, or --force to make it node {}",
+                  r.path, contents.node, r.data_dir, own, contents.node));
 }
 
 struct Encryptors {
@@ -221,9 +258,24 @@ std::string non_default_flags(const api::Value& settings) {
   return out;
 }
 
-// The last step: renames the existing files and moves the staged ones into place.
-Result<std::string> install_files(const VerifiedSnapshot& verified, const RestoreRequest& r,
-                                  const std::string& staged_database, WallTime now) {
+Result<void> rename_database(Renames& renames, const std::string& from, const std::string& to) {
+  // Move the database last, so that a retry still finds its auxiliary files.
+  for (const char* part : {"-mark", "-shm", "-wal", ""}) {
+    if (cmdutil::path_exists(from + part)) SKIFF_CHECK(renames.move(from + part, to + part));
+  }
+  return {};
+}
+
+Result<std::string> set_replaced_aside(Renames& renames, const std::string& path, WallTime now) {
+  std::string backup = backup_name(path, now);
+  SKIFF_CHECK(rename_database(renames, path, backup));
+  return backup;
+}
+
+// Renames the existing files and moves the staged ones into place.
+Result<std::string> install_files(Renames& renames, const VerifiedSnapshot& verified,
+                                  const RestoreRequest& r, const std::string& staged_database,
+                                  WallTime now) {
   const std::string pki = r.data_dir + "/pki";
   const std::string database = r.data_dir + "/state.db";
   std::string backups;
@@ -236,46 +288,64 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
           pki);
     }
     if (cmdutil::path_exists(pki)) {
-      SKIFF_TRY(backups, move_to_backup(pki, now));
+      SKIFF_TRY(backups, set_replaced_aside(renames, pki, now));
     }
-    SKIFF_CHECK(files::rename_durably(verified.pki, pki));
+    SKIFF_CHECK(renames.move(verified.pki, pki));
   }
   // Auxiliary files of a lost database must not be applied to the restored one.
   const bool had_database = cmdutil::path_exists(database);
-  SKIFF_TRY(const std::string old, move_to_backup(database, now));
+  SKIFF_TRY(const std::string old, set_replaced_aside(renames, database, now));
   if (had_database) {
     backups = old + (backups.empty() ? "" : " and " + backups);
   }
   // The only member of a Raft cluster begins a new log.
   if (membership::is_only_member(r.data_dir))
-    SKIFF_CHECK(move_to_backup(r.data_dir + "/raft", now));
-  SKIFF_CHECK(install_database(staged_database, r.data_dir));
-  SKIFF_CHECK(daemon::forget_datastore(r.data_dir));
+    SKIFF_CHECK(set_replaced_aside(renames, r.data_dir + "/raft", now));
+  SKIFF_CHECK(rename_database(renames, staged_database, database));
+  // Volumes and pods belong to the node's name, so it must not follow a new machine's hostname.
+  SKIFF_CHECK(verified.contents && !r.keep_volumes
+                  ? daemon::NodeRecord{.node_name = verified.contents->node}.write(r.data_dir)
+                  : daemon::forget_datastore(r.data_dir));
   return backups;
+}
+
+// `replaced` are the paths of the previous volumes.
+void print_restored(const RestoreRequest& r, const VerifiedSnapshot& verified,
+                    const std::string& backups, const std::vector<std::string>& replaced) {
+  print_out("restored {}: revision {}, {} keys{}\n", r.path, verified.info.revision,
+            verified.info.keys, verified.pki.empty() ? "" : ", and the cluster's keys");
+  std::string flags = non_default_flags(verified.settings);
+  if (verified.contents && !r.keep_volumes) {
+    verified.contents->print();
+    if (!r.storage_dir.empty()) flags += " --default-local-storage-path " + r.storage_dir;
+  }
+  if (!backups.empty()) print_out("the previous data is kept as {}\n", backups);
+  for (const std::string& path : replaced) print_out("a previous volume is kept as {}\n", path);
+  print_out("start the server to use it{}{}\n", flags.empty() ? "" : ", with", flags);
 }
 
 }  // namespace
 
 Result<void> install_database(const std::string& staged, const std::string& data_dir) {
-  for (const char* part : {"-mark", "-wal", ""}) {
-    if (!cmdutil::path_exists(staged + part)) continue;
-    SKIFF_CHECK(files::rename_durably(staged + part, data_dir + "/state.db" + part));
-  }
+  Renames renames;
+  SKIFF_CHECK(rename_database(renames, staged, data_dir + "/state.db"));
+  renames.commit();
   return {};
 }
 
-Result<std::string> move_to_backup(const std::string& database, WallTime now) {
+std::string backup_name(const std::string& path, WallTime now) {
   std::string suffix = ".replaced-" + format_time(now);
   std::erase(suffix, ':');
   // An earlier restore may have run in the same second, or the clock may have been set back.
-  while (cmdutil::path_exists(database + suffix)) suffix += '+';
-  // Move the database last, so that a retry still finds its auxiliary files.
-  for (const char* part : {"-mark", "-shm", "-wal", ""}) {
-    const std::string from = database + part;
-    if (!cmdutil::path_exists(from)) continue;
-    SKIFF_CHECK(files::rename_durably(from, database + suffix + part));
-  }
-  return database + suffix;
+  while (cmdutil::path_exists(path + suffix)) suffix += '+';
+  return path + suffix;
+}
+
+Result<std::string> move_to_backup(const std::string& database, WallTime now) {
+  Renames renames;
+  SKIFF_TRY(std::string backup, set_replaced_aside(renames, database, now));
+  renames.commit();
+  return backup;
 }
 
 bool names_file(const s3::ObjectUrl& location) { return location.key.ends_with(".age"); }
@@ -292,15 +362,21 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   });
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
-  SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, stage.path()));
-  SKIFF_CO_TRY(const VerifiedSnapshot verified, decrypt_and_verify(r, file, stage.path()));
+  RestoredData data(r.data_dir, r.storage_dir.empty()
+                                    ? cmdutil::normal_path(r.data_dir) + "/storage"
+                                    : r.storage_dir);
+  SKIFF_CO_TRY(const VerifiedSnapshot verified,
+               co_await read_snapshot_at(env, r, stage.path(), &data));
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
+  const bool has_data = verified.contents && !r.keep_volumes;
+  if (has_data) SKIFF_CO_CHECK(check_same_node(*verified.contents, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
   SKIFF_CO_CHECK(verify_snapshot(verified.snapshot, encryptors.for_snapshot));
-  // Opening the database changes its files, so all checks come first.
-  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   SKIFF_CO_TRY(ClusterState loaded,
                read_snapshot(verified.snapshot, {.encryptor = encryptors.for_snapshot}));
+  if (has_data) SKIFF_CO_CHECK(data.adopt(*verified.contents, loaded));
+  // Opening the database changes its files, so all checks come first.
+  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   const std::string staged_database = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
   sqlite.path = staged_database;
@@ -310,13 +386,12 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
       store::revision_after_fork(std::max(last, verified.info.revision), env.clock->wall());
   announce_restore(loaded);
   SKIFF_CO_CHECK(co_await build_database(env, sqlite, std::move(loaded.records), loaded.revision));
+  Renames renames;
+  SKIFF_CO_TRY(const std::vector<std::string> replaced, data.install(renames, env.clock->wall()));
   SKIFF_CO_TRY(const std::string backups,
-               install_files(verified, r, staged_database, env.clock->wall()));
-  print_out("restored {}: revision {}, {} keys{}\n", r.path, verified.info.revision,
-            verified.info.keys, verified.pki.empty() ? "" : ", and the cluster's keys");
-  if (!backups.empty()) print_out("the previous data is kept as {}\n", backups);
-  const std::string flags = non_default_flags(verified.settings);
-  print_out("start the server to use it{}{}\n", flags.empty() ? "" : ", with", flags);
+               install_files(renames, verified, r, staged_database, env.clock->wall()));
+  renames.commit();
+  print_restored(r, verified, backups, replaced);
   co_return Result<void>();
 }
 

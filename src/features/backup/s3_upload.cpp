@@ -17,6 +17,18 @@ constexpr Duration kMaxDelay = 1h;
 // uploaded snapshots without checking their keys.
 constexpr const char* kVerifiedSuffix = ".verified";
 
+// The time of the newest of `names` that the file `list` has. Blocks.
+Result<std::optional<WallTime>> newest_listed(const std::vector<std::string>& names,
+                                              const std::string& list) {
+  SKIFF_TRY(const std::vector<std::string> listed, files::read_created(list));
+  std::optional<WallTime> newest;
+  for (const std::string& name : names) {
+    const auto parsed = SnapshotName::parse(name);
+    if (parsed && contains(listed, name) && parsed->time > newest) newest = parsed->time;
+  }
+  return newest;
+}
+
 // Plans among this server's own snapshots, and records the uploads before they begin. Blocks.
 Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
                                     std::vector<std::string> remote_names) {
@@ -24,7 +36,7 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
   SKIFF_TRY(const std::vector<std::string> uploaded, files::read_created(options.uploaded));
   std::vector<std::string> local_names = list_snapshots(options.directory);
   std::erase_if(local_names,
-                [&](const auto& name) { return std::ranges::count(created, name) == 0; });
+                [&](const auto& name) { return options.send_new || !contains(created, name); });
   std::erase_if(remote_names,
                 [&](const auto& name) { return std::ranges::count(uploaded, name) == 0; });
   std::vector<std::string> marks;
@@ -98,18 +110,45 @@ void SnapshotUploader::trigger() {
   changed_.notify_all();
 }
 
+void SnapshotUploader::report_upload(const std::string& name) {
+  last_uploaded_ = name;
+  log::info("backup", "snapshot uploaded", {{"to", options_.location.to_string()}, {"file", name}});
+}
+
+Task<Result<void>> SnapshotUploader::send_new_if_due(std::vector<std::string>* remote_names) {
+  SnapshotName next{{}, options_.revision(), options_.owner};
+  const auto prepare = [&]() -> Result<bool> {
+    SKIFF_TRY(const auto local,
+              newest_listed(list_snapshots(options_.directory), options_.created));
+    SKIFF_TRY(const auto remote, newest_listed(*remote_names, options_.uploaded));
+    if (local <= remote) return false;
+    next.time = *local;
+    // It is verified while it is written.
+    SKIFF_TRY(std::vector<std::string> uploaded, files::read_created(options_.uploaded));
+    uploaded.insert(uploaded.end(), {next.to_string(), next.to_string() + kVerifiedSuffix});
+    SKIFF_CHECK(files::write_created(options_.uploaded, uploaded));
+    return true;
+  };
+  SKIFF_CO_TRY(const bool is_due, co_await env_.blocking->run(prepare));
+  if (!is_due) co_return Result<void>();
+  const std::string name = next.to_string();
+  SKIFF_CO_CHECK(co_await options_.send_new(&bucket_, folder_prefix(options_.location) + name));
+  remote_names->push_back(name);
+  report_upload(name);
+  co_return Result<void>();
+}
+
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.location);
   SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(prefix));
   std::vector<std::string> remote_names;
   for (const s3::Object& o : objects) remote_names.push_back(o.key.substr(prefix.size()));
+  if (options_.send_new) SKIFF_CO_CHECK(co_await send_new_if_due(&remote_names));
   const auto make_plan = [&] { return plan_own_uploads(options_, remote_names); };
   SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(make_plan));
   for (const std::string& name : plan.send) {
     SKIFF_CO_CHECK(co_await bucket_.put(prefix + name, options_.directory + "/" + name));
-    last_uploaded_ = name;
-    log::info("backup", "snapshot uploaded",
-              {{"to", options_.location.to_string()}, {"file", name}});
+    report_upload(name);
   }
   // Old snapshots are deleted only after the new ones are uploaded.
   for (const std::string& name : plan.remove) {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "s3/bucket.hpp"
+#include "snapshot_names.hpp"
 #include "snapshot_report.hpp"
 
 namespace skiff::backup {
@@ -37,6 +38,10 @@ class SnapshotUploader {
     std::string owner;
     std::size_t keep = 5;
     std::function<Result<void>(const std::string& path)> recheck;  // as the scheduler's
+    // If set, the bucket gets no local snapshots. Whenever one is newer than those in the bucket,
+    // this takes another, with the volumes, and streams it to `key`.
+    std::function<Task<Result<void>>(s3::Bucket* bucket, std::string key)> send_new;
+    std::function<store::Revision()> revision;  // the current one, for the name of such a snapshot
   };
   // `on_result` receives each attempt's error, or "" on success.
   SnapshotUploader(Env env, s3::Settings settings, Options options,
@@ -51,6 +56,9 @@ class SnapshotUploader {
 
  private:
   Task<Result<void>> reconcile();
+  // Adds it to `remote_names`.
+  Task<Result<void>> send_new_if_due(std::vector<std::string>* remote_names);
+  void report_upload(const std::string& name);
 
   Env env_;
   Options options_;

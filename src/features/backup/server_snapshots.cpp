@@ -1,10 +1,17 @@
 #include "server_snapshots.hpp"
 
+#include <sys/vfs.h>
+
+#include <filesystem>
+
 #include "encrypted_snapshot.hpp"
+#include "s3_streams.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/program/membership/join.hpp"
 #include "skiff/program/membership/membership.hpp"
 #include "skiff/storage/store/read_limit.hpp"
+#include "snapshot_encryption.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -12,18 +19,18 @@ namespace {
 constexpr const char* kLocal = "directory";
 constexpr const char* kRemote = "s3";
 
-// The state in an encrypted snapshot was verified when it was written, and the encryption detects
-// later damage, so it is not loaded into memory again.
-Result<void> recheck_snapshot(const std::string& passphrase_file,
-                              const store::EncryptorPtr& encryptor, const std::string& path) {
-  if (!path.ends_with(kEncryptedSuffix)) {
-    SKIFF_CHECK(verify_snapshot(path, encryptor));
-    return {};
+// Whether the directory, or the nearest one above it that exists, is known not to be on a network
+// file system. Blocks.
+bool is_on_own_disk(std::filesystem::path directory) {
+  // From statfs(2): NFS, SMB, CIFS, SMB2, Ceph, 9P, AFS, and FUSE, which may be anything.
+  constexpr std::uint32_t kRemoteTypes[] = {0x6969,     0x517B,     0xFF534D42, 0xFE534D42,
+                                            0x00C36400, 0x01021997, 0x5346414F, 0x65735546};
+  struct statfs disk {};
+  while (::statfs(directory.c_str(), &disk) != 0) {
+    if (errno != ENOENT || !directory.has_relative_path()) return false;
+    directory = directory.parent_path();
   }
-  if (passphrase_file.empty()) return bad_request(path + " needs a passphrase");
-  SKIFF_TRY(const Passphrase passphrase, read_passphrase(passphrase_file, false));
-  SKIFF_CHECK(check_encrypted(path, passphrase));
-  return {};
+  return std::ranges::count(kRemoteTypes, static_cast<std::uint32_t>(disk.f_type)) == 0;
 }
 
 LocalKeys stored_keys(const std::string& data_dir, const membership::Encryption& encryption) {
@@ -60,34 +67,29 @@ void use_default_schedule(SnapshotSchedulerOptions& o) {
   o.first_intervals = {1min, 15min, 2h};
   o.max_bytes = 512U << 20U;
   o.max_disk_percent = 5;
-  o.min_free_percent = 6;
+  o.min_free_percent = kMinFreePercent;
 }
 
-SnapshotSchedulerOptions snapshot_scheduler_options(Env env, const daemon::NodeOptions& options,
+SnapshotSchedulerOptions snapshot_scheduler_options(const Feature::ServerContext& server,
                                                     const SnapshotSettings& settings,
-                                                    const membership::Identity& identity,
-                                                    const membership::Encryption& encryption) {
+                                                    std::shared_ptr<SnapshotEncryption> files) {
+  const daemon::NodeOptions& options = server.options;
+  const membership::Encryption& encryption = server.encryption;
   SnapshotSchedulerOptions o;
   o.directory = settings.directory_for(options.data_dir);
   o.created = options.data_dir + "/created-snapshots";
   o.encryptor = encryption.encryptor();
   o.every = settings.interval.value_or(0s);
   o.keep = static_cast<std::size_t>(settings.retention);
-  const std::string& file = settings.targets.passphrase_file;
-  o.recheck = std::bind_front(recheck_snapshot, file, o.encryptor);
+  o.recheck = std::bind_front(&SnapshotEncryption::recheck, files);
   o.local_keys = std::bind_front(stored_keys, options.data_dir, encryption);
-  if (file.empty()) return o;
-  o.owner = snapshot_owner(options.node_name, identity.permanent_id);
-  const ClusterKeys keys{identity.cluster_pki->contents, options.data_dir + "/pki", "",
-                         options.shared_settings()};
-  // The file is read each time: a new passphrase counts from the next snapshot on.
-  o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
-                                             const std::string& encrypted) -> Result<void> {
-    SKIFF_TRY(const Passphrase passphrase, read_passphrase(file, true));
-    ClusterKeys current_keys = keys;
-    current_keys.encryption = encryption.keys_for_snapshot();
-    return encrypt_snapshot(*env.random, passphrase.text, current_keys, snapshot, encrypted);
-  };
+  if (settings.targets.passphrase_file.empty()) return o;
+  o.owner = snapshot_owner(options.node_name, server.identity.permanent_id);
+  o.has_volumes = settings.volumes;
+  o.encrypt = std::bind_front(settings.volumes && settings.targets.s3_url.empty()
+                                  ? &SnapshotEncryption::write_file_with_volumes
+                                  : &SnapshotEncryption::write_file,
+                              files);
   return o;
 }
 
@@ -98,6 +100,8 @@ ServerSnapshots::ServerSnapshots(Env env, const daemon::NodeOptions& options,
                                  store::Store& store)
     : env_(env),
       node_(options.node_name),
+      directory_(scheduler.directory),
+      is_scheduled_(scheduler.every > 0s),
       scheduler_(env, std::move(scheduler), std::move(save),
                  [&store] { return store.revision(); }) {}
 
@@ -106,8 +110,9 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   const Env env = server.env;
   const daemon::NodeOptions& options = server.options;
   store::Store& store = server.registry.store();
-  SnapshotSchedulerOptions scheduler =
-      snapshot_scheduler_options(env, options, settings, server.identity, server.encryption);
+  const auto encryption =
+      std::make_shared<SnapshotEncryption>(server, settings.targets.passphrase_file);
+  SnapshotSchedulerOptions scheduler = snapshot_scheduler_options(server, settings, encryption);
   const store::SnapshotOptions save_options{server.identity.permanent_id, scheduler.encryptor};
   auto save = [env, &store, save_options](std::string path, unsigned min_free_percent) {
     store::SnapshotOptions how = save_options;
@@ -126,8 +131,13 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   std::unique_ptr<ServerSnapshots> out(
       new ServerSnapshots(env, options, std::move(scheduler), std::move(save), store));
   ServerSnapshots* self = out.get();
+  out->encryption_ = encryption;
+  out->is_wanted_ = server.scope.only_copy;
   const SnapshotTargets& targets = settings.targets;
   if (!targets.s3_url.empty()) {
+    if (settings.volumes)
+      upload.send_new = std::bind_front(&ServerSnapshots::upload_with_volumes, self);
+    upload.revision = [&store] { return store.revision(); };
     SKIFF_TRY(upload.location, s3::ObjectUrl::parse(targets.s3_url));
     upload.keep = static_cast<std::size_t>(targets.s3_retention > 0 ? targets.s3_retention
                                                                     : settings.retention);
@@ -149,8 +159,46 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
       std::make_unique<registry::DirectClient>(registry, registry::master_user("skiff:snapshots"));
   events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
   events_->start(group);
+  group.spawn("end of snapshots", encryption_->interrupt_when_cancelled());
   group.spawn("snapshots", scheduler_.run());
   if (uploader_) group.spawn("copies of snapshots", uploader_->run());
+  if (!uploader_ && is_wanted_) group.spawn("snapshot directory", locate_directory());
+}
+
+// A network file system may be mounted late, or be gone.
+Task<void> ServerSnapshots::locate_directory() {
+  IsolatedCalls calls(env_);
+  const auto locate = [directory = directory_]() -> Result<bool> {
+    return is_on_own_disk(directory);
+  };
+  for (;;) {
+    const Result<bool> is_local = co_await calls.run("locate", 1min, locate);
+    stays_on_machine_ = is_local && *is_local;
+    co_await env_.clock->sleep_for(10min);
+  }
+}
+
+Task<Result<void>> ServerSnapshots::upload_with_volumes(s3::Bucket* bucket, std::string key) {
+  SKIFF_CO_TRY(const store::SnapshotInfo state, co_await scheduler_.take_current());
+  const ScopeExit remove(
+      [&] { env_.blocking->post([path = state.path] { ::unlink(path.c_str()); }); });
+  co_return co_await upload_stream(
+      bucket, std::move(key),
+      std::bind_front(&SnapshotEncryption::stream_with_volumes, encryption_, state.path));
+}
+
+std::vector<std::string> ServerSnapshots::notes() const {
+  std::vector<std::string> out = encryption_->volume_problems();
+  for (std::string& problem : out) problem = fmt::format("server {}: {}", node_, problem);
+  if (is_wanted_ && !is_scheduled_) {
+    out.push_back(fmt::format("server {} takes no snapshots; see --snapshot-schedule", node_));
+  } else if (stays_on_machine_) {
+    out.push_back(fmt::format(
+        "no snapshot leaves the machine of server {}; to survive its loss, see --snapshot-s3 and "
+        "--snapshot-volumes",
+        node_));
+  }
+  return out;
 }
 
 daemon::ScrubbedFile ServerSnapshots::scrubbed_file() {

@@ -16,6 +16,8 @@
 
 namespace skiff::backup {
 
+class SnapshotEncryption;
+
 class ServerSnapshots {
  public:
   // Reads the passphrase and S3 settings. Blocks. All arguments must outlive the result.
@@ -29,6 +31,8 @@ class ServerSnapshots {
   Task<Result<SnapshotReport>> report();
   // Returns the current snapshot and upload errors, for `skiff status`.
   std::vector<std::string> failures() const;
+  // Returns what the snapshots do not protect against, for `skiff status`.
+  std::vector<std::string> notes() const;
 
   void start(TaskGroup& group, registry::Registry& registry);
   daemon::ScrubbedFile scrubbed_file();
@@ -37,9 +41,16 @@ class ServerSnapshots {
   ServerSnapshots(Env env, const daemon::NodeOptions& options, SnapshotSchedulerOptions scheduler,
                   SnapshotScheduler::Save save, store::Store& store);
   void report_result(const char* target, const std::string& failure);
+  Task<Result<void>> upload_with_volumes(s3::Bucket* bucket, std::string key);
+  Task<void> locate_directory();
 
   Env env_;
   std::string node_;
+  std::string directory_;
+  bool is_wanted_ = false;  // Feature::ServerScope::only_copy
+  bool is_scheduled_ = false;
+  bool stays_on_machine_ = false;
+  std::shared_ptr<SnapshotEncryption> encryption_;
   SnapshotScheduler scheduler_;
   std::unique_ptr<SnapshotUploader> uploader_;  // null: no bucket
   std::unique_ptr<registry::DirectClient> client_;

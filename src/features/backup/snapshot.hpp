@@ -42,6 +42,9 @@ struct SnapshotSchedulerOptions {
   unsigned min_free_percent = 0;  // see store::SnapshotOptions; not for a temporary snapshot
   // What has happened after a revision. If unset, each revision is a change.
   std::function<Task<Changes>(store::Revision after)> changes;
+  // Snapshots include volumes. They are then taken whether or not an object has changed, and are
+  // too large for check().
+  bool has_volumes = false;
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
   // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
@@ -69,6 +72,8 @@ class SnapshotScheduler {
                     CurrentRevision current_revision);
 
   Task<Result<store::SnapshotInfo>> take(bool temporary);
+  // A temporary snapshot that, like a retained one, is known to be up to date.
+  Task<Result<store::SnapshotInfo>> take_current();
   Task<Result<SnapshotReport>> report();
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <csignal>
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
@@ -13,6 +14,7 @@
 #include "recovery.hpp"
 #include "restore.hpp"
 #include "s3/sign.hpp"
+#include "s3_streams.hpp"
 #include "s3_upload.hpp"
 #include "skiff/api/text_file.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
@@ -24,6 +26,7 @@
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/connection.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
+#include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
@@ -46,11 +49,13 @@ constexpr const char* kSnapshotUsage =
     "       skiff snapshot ls [DIR]        list and verify the snapshots in a directory\n\n"
     "With --passphrase-file, save includes the cluster's keys and encrypts the snapshot, so that "
     "it\n"
-    "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n";
+    "can be restored on a new machine. With --volumes too, it includes the data of applications.\n"
+    "FILE may be a directory, and FILE and DIR may be s3://BUCKET/FOLDER.\n";
 
 // `data_dir` is that of the selected cluster, or empty if it is remote.
 struct SnapshotArguments : RestoreRequest {
   std::string verb;
+  bool volumes = false;
   cmdutil::ClusterSelector cluster;
   cmdutil::OutputFlag output;
   cmdutil::ManagedClusterPtr managed;  // may be null
@@ -193,6 +198,27 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
   return SnapshotName{env.clock->wall(), info.revision, owner}.to_string();
 }
 
+// `given` is the argument: a file, a directory, or "" for the working directory.
+std::string file_to_save(const std::string& given, const std::string& name) {
+  std::error_code ec;
+  return given.empty() || fs::is_directory(given, ec) ? (fs::path(given) / name).string() : given;
+}
+
+Result<IncludedData> find_data(Env env, const SnapshotArguments& arguments,
+                               const ClusterKeys& keys) {
+  IncludedData out{{arguments.data_dir, daemon::NodeRecord::read(arguments.data_dir).node_name},
+                   {}};
+  if (out.node.node.empty())
+    return invalid(arguments.data_dir + "/node.json names no node; start the server once");
+  std::signal(SIGTSTP, SIG_IGN);  // or pods could stay paused
+  if (!keys.encryption.empty()) return out;
+  if (arguments.encryption_keys_command.empty())
+    return bad_request("--volumes needs --encryption-keys-command, as on the server");
+  SKIFF_TRY(const auto encryption, membership::Encryption::open(env, arguments.encryption()));
+  out.encryptor = membership::Encryption::decryptor(encryption->root_keys(), encryption->origin());
+  return out;
+}
+
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const Passphrase passphrase, read_passphrase(arguments.passphrase_file, true));
   const bool is_remote = s3::ObjectUrl::has_scheme(arguments.path);
@@ -204,21 +230,35 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   SnapshotArguments plain = arguments;
   plain.path = temp_state_path(arguments.data_dir);
   const ScopeExit remove_plain([&] { ::unlink(plain.path.c_str()); });
-  SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
+  SKIFF_CO_TRY(const SnapshotInfo info, co_await save_state(env, plain));
   SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, arguments));
-  const std::string upload = is_remote ? plain.path + ".age" : "";
-  const ScopeExit remove_upload([&] { ::unlink(upload.c_str()); });
-  std::string path = arguments.path.empty() ? encrypted_name(env, info) : arguments.path;
-  if (is_remote) path = upload;
-  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase.text, keys, plain.path, path));
-  info.bytes = fs::file_size(path);
+  std::optional<IncludedData> included;
+  if (arguments.volumes) {
+    SKIFF_CO_TRY(included, find_data(env, arguments, keys));
+  }
+  const IncludedData* data = included ? &*included : nullptr;
+  EncryptedSnapshot saved;
+  std::string path;
   if (is_remote) {
     if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
     s3::Bucket bucket(env, location.bucket, arguments.s3);
-    SKIFF_CO_CHECK(co_await bucket.put(location.key, std::move(path)));
+    const auto write = [&](const ByteSink& sink) -> Result<void> {
+      SKIFF_TRY(saved, write_encrypted(*env.random, passphrase.text, keys, plain.path, data, sink));
+      return {};
+    };
+    SKIFF_CO_CHECK(co_await upload_stream(&bucket, location.key, write));
     path = location.to_string();
+  } else {
+    path = file_to_save(arguments.path, encrypted_name(env, info));
+    SKIFF_CO_TRY(saved,
+                 encrypt_snapshot(*env.random, passphrase.text, keys, plain.path, path, data));
   }
-  print_saved(info, path);
+  print_saved(saved.info, path);
+  if (saved.contents) {
+    saved.contents->print();
+    if (const std::int64_t pause = saved.contents->longest_pause_ms; pause > 0)
+      print_out("the longest pause of a pod was {} ms\n", pause);
+  }
   if (keys.encryption.empty()) {
     print_out(
         "the encryption keys come from a command and are not included; restore with "
@@ -228,13 +268,17 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
 }
 
 Task<Result<void>> save(Env env, SnapshotArguments arguments) {
+  if (arguments.volumes && arguments.managed)
+    co_return bad_request("--volumes is for servers; skiff export includes a local cluster's");
+  if (arguments.volumes && arguments.passphrase_file.empty())
+    co_return bad_request("snapshots with volumes must be encrypted; set --passphrase-file FILE");
   if (!arguments.passphrase_file.empty())
     co_return co_await save_encrypted(env, std::move(arguments));
   if (s3::ObjectUrl::has_scheme(arguments.path)) {
     co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
-  if (arguments.path.empty())
-    arguments.path = "skiff-" + s3::compact_time(env.clock->wall()) + ".snapshot";
+  arguments.path =
+      file_to_save(arguments.path, "skiff-" + s3::compact_time(env.clock->wall()) + ".snapshot");
   SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, arguments));
   print_saved(saved, arguments.path);
   print_out(
@@ -265,6 +309,9 @@ void print_list(const std::vector<SnapshotEntry>& items, const cmdutil::OutputFl
     const std::string keys = i.keys ? fmt::to_string(*i.keys) : "-";
     print_out("{:<{}} {:<16} {:<21} {:<8} {:<10} {}\n", i.file, width, i.revision, i.time, keys,
               i.bytes.value_or(0), i.whole.value_or(false) ? "yes" : "encrypted");
+    if (!i.contents) continue;
+    print_out("  with {}\n", i.contents->summary());
+    for (const std::string& problem : i.contents->problems()) print_out("  {}\n", problem);
   }
 }
 
@@ -384,18 +431,30 @@ Result<int> snapshot_main(cmdutil::CommandLine& line) {
   line.add("passphrase-file", &arguments.passphrase_file, "FILE",
            "file whose first line is the passphrase that encrypts or decrypts the snapshot");
   line.add("force", &arguments.force, "",
-           "restore even if the snapshot belongs to a different cluster");
+           "restore even if the snapshot belongs to a different cluster or node");
+  line.add(
+      "volumes", &arguments.volumes, "",
+      "save this node's local-path volumes and imported images too; pauses their pods briefly");
+  line.add("keep-volumes", &arguments.keep_volumes, "",
+           "restore only the objects and keys, even if the snapshot has volumes and images");
+  line.add("default-local-storage-path", &arguments.storage_dir, "DIR",
+           "directory to restore volumes into (default DATA_DIR/storage)");
   line.add("encryption-keys", &arguments.encryption_keys, "FILE",
            "encryption key file, if the server runs with --encryption-keys");
   line.add("encryption-keys-command", &arguments.encryption_keys_command, "CMD",
            "command that prints the encryption keys, if the server uses one");
   add_s3_flags(line, arguments.s3);
   arguments.output.add_to(line);
-  SKIFF_TRY(const auto words, line.parse_subcommand(kSnapshotUsage, {{"save", {0, 1}},
-                                                                     {"restore", {0, 1}},
-                                                                     {"salvage", {0, 1}},
-                                                                     {"ls", {0, 1}, {"output"}}}));
+  SKIFF_TRY(
+      const auto words,
+      line.parse_subcommand(kSnapshotUsage,
+                            {{"save", {0, 1}, {"volumes"}},
+                             {"restore", {0, 1}, {"keep-volumes", "default-local-storage-path"}},
+                             {"salvage", {0, 1}},
+                             {"ls", {0, 1}, {"output"}}}));
   arguments.verb = words[0];
+  if (!arguments.storage_dir.empty())
+    arguments.storage_dir = cmdutil::normal_path(arguments.storage_dir);
   if (words.size() > 1) arguments.path = words[1];
   return cmdutil::run_task([&](Env env) { return execute_snapshot_command(env, arguments); });
 }

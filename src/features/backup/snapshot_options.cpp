@@ -37,6 +37,9 @@ void add_snapshot_flags(cmdutil::Flags& f, SnapshotSettings& settings) {
   f.add("snapshot-passphrase-file", &p.passphrase_file, "FILE",
         "encrypt snapshots with the passphrase in this file and include the cluster's keys, so "
         "that they can be restored on a new machine");
+  f.add("snapshot-volumes", &settings.volumes, "",
+        "include this node's local-path volumes and imported images in automatic snapshots; with "
+        "--snapshot-s3, only in those that are uploaded");
   f.add("snapshot-s3", &p.s3_url, "s3://BUCKET/FOLDER",
         "S3 location to upload automatic snapshots to");
   f.add("snapshot-s3-retention", &p.s3_retention, "N",
@@ -50,6 +53,10 @@ Result<void> check_snapshot_flags(const SnapshotSettings& settings) {
     return bad_request("--snapshot-schedule: expected 0, or at least 1s");
   }
   const SnapshotTargets& p = settings.targets;
+  if (settings.volumes && (p.passphrase_file.empty() || settings.interval.value_or(0s) == 0s)) {
+    return bad_request(
+        "--snapshot-volumes needs --snapshot-passphrase-file, and --snapshot-schedule such as 24h");
+  }
   if (p.s3_url.empty()) return {};
   SKIFF_CHECK(annotate(s3::ObjectUrl::parse(p.s3_url), "--snapshot-s3"));
   if (p.passphrase_file.empty()) {

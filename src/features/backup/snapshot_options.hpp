@@ -25,6 +25,7 @@ inline constexpr Duration kDefaultSnapshotInterval = std::chrono::hours(12);
 struct SnapshotSettings {
   std::optional<Duration> interval;  // between automatic snapshots; 0: none
   bool auto_restore = false;
+  bool volumes = false;
   std::int64_t retention = 5;
   std::string directory;  // "": DATA_DIR/snapshots
   SnapshotTargets targets;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "skiff/api/record.hpp"
+#include "snapshot_contents.hpp"
 
 namespace skiff::backup {
 
@@ -13,6 +14,7 @@ struct SnapshotEntry {
   std::string cluster;
   std::optional<bool> encrypted, whole;  // `whole` is empty if it was not verified
   std::string problem;
+  std::optional<SnapshotContents> contents;  // if it was decrypted, and has volumes
 
   void json_fields(api::JsonFields& f) {
     f("file", file);
@@ -24,6 +26,7 @@ struct SnapshotEntry {
     f("encrypted", encrypted);
     f("whole", whole);
     f.omit_empty("problem", problem);
+    f("contents", contents);
   }
 };
 

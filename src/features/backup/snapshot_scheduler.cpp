@@ -43,7 +43,7 @@ Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
     for (const std::string& own : created) {
       // A temporary name is random, and a file that is being written has a suffix after it.
       const bool temporary = own.starts_with(kTemporaryPrefix) && name.starts_with(own);
-      if (temporary && first) fs::remove(entry.path(), ec);
+      if (first && (temporary || name == own + ".part")) fs::remove(entry.path(), ec);
       if (temporary || name == own) present.insert(own);
     }
   }
@@ -108,6 +108,7 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
       bytes += size;
       return true;
     }
+    if (usable.error().code == Code::canceled) return true;
     log::warn("backup", "a retained snapshot failed verification", {{"error", usable.error()}});
     return ++failed <= options.keep;
   };
@@ -132,9 +133,14 @@ SnapshotEntry describe_file(const fs::path& path, const Passphrase& passphrase,
     if (parsed) row.time = format_time(parsed->time);
     return row;
   }
-  Result<SnapshotInfo> info =
-      encrypted ? verify_encrypted(path, passphrase, keys.user_supplied ? keys.encryptor : nullptr)
-                : verify_snapshot(path, keys.encryptor);
+  const auto verify = [&]() -> Result<SnapshotInfo> {
+    if (!encrypted) return verify_snapshot(path, keys.encryptor);
+    SKIFF_TRY(EncryptedSnapshot opened,
+              verify_encrypted(path, passphrase, keys.user_supplied ? keys.encryptor : nullptr));
+    row.contents = std::move(opened.contents);
+    return opened.info;
+  };
+  Result<SnapshotInfo> info = verify();
   if (info && !encrypted && !keys.usable) info = keys.usable.error();
   if (!info)
     return {.file = name, .encrypted = encrypted, .whole = false, .problem = info.error().message};
@@ -145,7 +151,9 @@ SnapshotEntry describe_file(const fs::path& path, const Passphrase& passphrase,
           info->bytes,
           info->cluster,
           encrypted,
-          true};
+          true,
+          "",
+          std::move(row.contents)};
 }
 
 }  // namespace
@@ -210,7 +218,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
     std::error_code ec;
     if (!done || encrypted) fs::remove(plain, ec);
     if (!done || !kept) return done;
-    if (encrypted) record_checksum(path, options.created);
+    if (encrypted && !options.has_volumes) record_checksum(path, options.created);
     return prune_snapshots(options, fs::path(path).filename());
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
@@ -241,6 +249,11 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
   failure_ = done ? "" : done.error().message;
   if (on_result) on_result(failure_);
   co_return done;
+}
+
+Task<Result<SnapshotInfo>> SnapshotScheduler::take_current() {
+  SKIFF_CO_CHECK(co_await catch_up());
+  co_return co_await take(true);
 }
 
 Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
@@ -351,7 +364,8 @@ Task<void> SnapshotScheduler::run() {
       co_await env_.clock->sleep_for(1s);
       current = co_await catch_up();
     }
-    if (current && failure_.empty() && co_await changes() == Changes::none) continue;
+    const bool may_skip = current && failure_.empty() && !options_.has_volumes;
+    if (may_skip && co_await changes() == Changes::none) continue;
     const Result<SnapshotInfo> done = co_await take(false);
     if (done) {
       wait = next_interval();

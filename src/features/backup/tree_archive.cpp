@@ -21,6 +21,10 @@ namespace {
 constexpr off_t kArchiveChunkBytes = 16 * Extents::kBlockBytes;
 constexpr std::size_t kMaxExtents = 32'768;
 constexpr std::size_t kHoleBytes = 4096;  // the shortest hole
+// libarchive cuts a longer path of a sparse file to fit a ustar header, so the entry also has it as
+// an extended attribute, in a namespace that no file system has.
+constexpr std::size_t kMaxSparsePath = 99;
+constexpr const char* kPathAttribute = "skiff.path";
 // The magic number and the length of the last frame, and the start of its content.
 constexpr std::string_view kTrailerStart("\x50\x2a\x4d\x18\x1d\x00\x00\x00skiff-export-", 21);
 constexpr std::size_t kTrailerBytes = kTrailerStart.size() + 16;
@@ -99,6 +103,7 @@ Result<sys::TreeEntry> entry_of(archive_entry* h) {
   for (std::size_t size = 0; archive_entry_xattr_next(h, &key, &value, &size) == ARCHIVE_OK;) {
     entry.xattrs[text(key)] = size == 0 ? "" : std::string(static_cast<const char*>(value), size);
   }
+  if (const auto path = entry.xattrs.extract(kPathAttribute)) entry.path = path.mapped();
   return entry;
 }
 
@@ -132,14 +137,18 @@ ByteSource read_from(int fd, std::string name) {
   };
 }
 
+Extents Extents::of_size(off_t size) {
+  Extents out;
+  if (size > 0) out.add({0, size});
+  return out;
+}
+
 Result<Extents> Extents::of_data(int fd, const sys::TreeEntry& entry) {
+  if (entry.size <= kBlockBytes) return of_size(entry.size);
   Extents out;
   for (off_t at = 0; at < entry.size;) {
-    // Small files are not worth the calls.
-    const off_t data = entry.size <= kBlockBytes ? 0 : ::lseek(fd, at, SEEK_DATA);
-    const off_t hole = entry.size <= kBlockBytes ? entry.size
-                       : data < 0                ? data
-                                                 : ::lseek(fd, data, SEEK_HOLE);
+    const off_t data = ::lseek(fd, at, SEEK_DATA);
+    const off_t hole = data < 0 ? data : ::lseek(fd, data, SEEK_HOLE);
     if ((hole < 0 && errno == ENXIO) || data >= entry.size) break;  // only a hole is left
     if (hole < 0) return errno_error(errno, "failed to read " + entry.path);
     const off_t last = std::max(data, hole - 1);
@@ -212,12 +221,15 @@ Result<void> ArchiveWriter::write_header(const sys::TreeEntry& entry, const Exte
   if (!entry.hard_link_target.empty())
     archive_entry_copy_hardlink(h, entry.hard_link_target.c_str());
   for (const auto& [key, value] : entry.xattrs) {
+    if (key == kPathAttribute) continue;
     archive_entry_xattr_add_entry(h, key.c_str(), value.data(), value.size());
   }
   // libarchive ignores a single extent that covers the file, and takes none for that too.
   for (const auto [begin, end] : extents.ranges())
     archive_entry_sparse_add_entry(h, begin, end - begin);
   if (size > 0 && extents.ranges().empty()) archive_entry_sparse_add_entry(h, size, 0);
+  if (archive_entry_sparse_count(h) > 0 && entry.path.size() > kMaxSparsePath)
+    archive_entry_xattr_add_entry(h, kPathAttribute, entry.path.data(), entry.path.size());
   if (archive_write_header(archive_.get(), h) >= ARCHIVE_WARN) return {};
   return error("failed to add " + entry.path);
 }
@@ -229,8 +241,14 @@ Result<void> ArchiveWriter::write_data(std::string_view bytes) {
 
 Result<void> ArchiveWriter::add(const sys::TreeEntry& entry, int fd) {
   if (!S_ISREG(entry.mode) || !entry.hard_link_target.empty()) return write_header(entry, {});
+  if (entry.path.size() > kMaxSparsePath) return add_whole(entry, fd);  // for other readers
   SKIFF_TRY(const Extents extents, Extents::of_data(fd, entry));
   return add_extents(entry, extents, std::bind_front(read_exactly, fd, std::cref(entry.path)));
+}
+
+Result<void> ArchiveWriter::add_whole(const sys::TreeEntry& entry, int fd) {
+  return add_extents(entry, Extents::of_size(entry.size),
+                     std::bind_front(read_exactly, fd, std::cref(entry.path)));
 }
 
 Result<void> ArchiveWriter::add_extents(const sys::TreeEntry& entry, const Extents& extents,
@@ -254,9 +272,7 @@ Result<void> ArchiveWriter::add_extents(const sys::TreeEntry& entry, const Exten
 
 Result<void> ArchiveWriter::add_text(sys::TreeEntry entry, std::string_view content) {
   entry.size = static_cast<off_t>(content.size());
-  Extents all;
-  if (!content.empty()) all.add({0, entry.size});
-  SKIFF_CHECK(write_header(entry, all));
+  SKIFF_CHECK(write_header(entry, Extents::of_size(entry.size)));
   return write_data(content);
 }
 

@@ -199,6 +199,9 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments arguments) {
   } else if (status.quorum) {
     health = unavailable("this server is not ready, so run skiff status on another one");
   }
+  for (const api::Value& note : std::as_const(document)["notes"].items()) {
+    if (health) health->unmeasured.push_back({Measurement::Outcome::skipped, note.as_string()});
+  }
   if (json) {
     document.set("health", describe_health(health));
     cmdutil::print_json(document);

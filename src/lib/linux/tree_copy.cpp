@@ -135,6 +135,8 @@ class TreeReader {
       }
     }
     std::ranges::sort(names);
+    // A name that is removed and created again meanwhile can be listed twice.
+    names.erase(std::unique(names.begin(), names.end()), names.end());
     for (const std::string& name : names) SKIFF_CHECK(read_entry(fd, name, prefix + name, depth));
     return {};
   }
@@ -297,7 +299,7 @@ UniqueFd open_parent_below(int root, std::string_view path) {
   const std::vector<std::string_view> parts = split(path, '/');
   if (!std::ranges::all_of(parts, is_plain_name)) return {};
   UniqueFd directory = open_directory_at(root, ".");
-  for (std::size_t i = 0; i + 1 < parts.size(); ++i) {
+  for (std::size_t i = 0; directory && i + 1 < parts.size(); ++i) {
     directory = open_directory_at(directory.get(), std::string(parts[i]));
   }
   return directory;

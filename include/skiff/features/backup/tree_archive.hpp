@@ -29,6 +29,7 @@ class Extents {
   struct Range {
     off_t begin = 0, end = 0;
   };
+  static Extents of_size(off_t size);  // a whole file
   // Those of `entry` that are not holes. `fd` is the open file.
   static Result<Extents> of_data(int fd, const sys::TreeEntry& entry);
 
@@ -53,6 +54,8 @@ class ArchiveWriter {
 
   // As a sys::TreeVisitor. Keeps holes, and fails if the file has become shorter.
   Result<void> add(const sys::TreeEntry& entry, int fd);
+  // A regular file with its holes as zeros, for ArchiveReader::read().
+  Result<void> add_whole(const sys::TreeEntry& entry, int fd);
   // Stores only `extents` of a regular file.
   Result<void> add_extents(const sys::TreeEntry& entry, const Extents& extents,
                            const ReadContent& read);

@@ -6,11 +6,9 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <filesystem>
 
 #include "s3/sign.hpp"
 #include "s3/xml.hpp"
-#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/descriptor_io.hpp"
 #include "skiff/lib/base/log.hpp"
@@ -26,8 +24,8 @@ namespace skiff::s3 {
 namespace {
 
 constexpr std::size_t kMebibyte = 1U << 20U;
-constexpr std::uint64_t kMinPartBytes = 8 * kMebibyte;
-constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
+constexpr std::size_t kMinPartBytes = 8 * kMebibyte;
+constexpr std::size_t kMaxParts = 10'000;   // the API's limit
 constexpr Duration kRequestTimeout = 5min;  // a part of 8 MiB passes at 30 KB/s
 constexpr Duration kIdleTimeout = 2min;     // while reading a response
 constexpr int kAttempts = 6;
@@ -35,10 +33,9 @@ constexpr Backoff kRetryBackoff(1s, 1min);
 constexpr std::size_t kMaxPages = 1'000;
 constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
 
-std::uint64_t part_size(std::uint64_t size) {
-  const std::uint64_t minimum = size / kMaxParts / kMebibyte + 1;
-  return std::max(kMinPartBytes, minimum * kMebibyte);
-}
+// The size of a stream is not known, so its parts grow: 16 GiB fit into the smallest, and 484 GiB
+// into all. `number` starts at 1.
+std::size_t part_size(std::size_t number) { return kMinPartBytes << ((number - 1) / 2'000); }
 
 struct Page {
   std::vector<Object> objects;
@@ -274,23 +271,10 @@ Task<Result<void>> Bucket::remove(std::string key) {
 
 namespace {
 
-// Opens a private file for writing after its first `from` bytes. Blocks.
-Result<void> resume_download(UniqueFd& fd, const std::string& path, std::uint64_t from) {
-  if (from == 0) ::unlink(path.c_str());  // it may have a different mode
-  const int create_flags = from == 0 ? O_CREAT | O_EXCL : 0;
-  fd.reset(::open(path.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC | create_flags, 0600));
-  if (fd && ::ftruncate(fd.get(), static_cast<off_t>(from)) == 0) return {};
-  return errno_error(errno, "failed to write " + path);
-}
-
 // Runs off the event loop, because reading and hashing take tens of milliseconds.
-Task<Result<Payload>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
-  return env.blocking->run([file, from, size]() -> Result<Payload> {
-    const UniqueFd in(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!in) return errno_error(errno, "failed to read " + file);
-    SKIFF_TRY(std::string bytes,
-              files::read_at(in.get(), from, static_cast<std::size_t>(size), file));
-    if (bytes.size() < size) return Error{Code::conflict, file + " was truncated while being read"};
+Task<Result<Payload>> read_part(Env env, const Bucket::Read* read, std::size_t number) {
+  return env.blocking->run([read, number]() -> Result<Payload> {
+    SKIFF_TRY(std::string bytes, (*read)(part_size(number)));
     return Payload(std::move(bytes));
   });
 }
@@ -298,17 +282,26 @@ Task<Result<Payload>> read_part(Env env, std::string file, std::uint64_t from, s
 }  // namespace
 
 Task<Result<void>> Bucket::put(std::string key, std::string file) {
-  std::error_code ec;
-  const std::uint64_t size = std::filesystem::file_size(file, ec);
-  if (ec) co_return errno_error(ec.value(), "failed to read " + file);
-  if (size > kMinPartBytes) co_return co_await put_parts(std::move(key), std::move(file), size);
-  SKIFF_CO_TRY(Payload part, co_await read_part(env_, file, 0, size));
+  UniqueFd in;
+  std::uint64_t position = 0;
+  const auto read = [&](std::size_t size) -> Result<std::string> {
+    if (!in) in.reset(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!in) return errno_error(errno, "failed to read " + file);
+    return files::read_at(in.get(), std::exchange(position, position + size), size, file);
+  };
+  co_return co_await put_stream(std::move(key), read);
+}
+
+Task<Result<void>> Bucket::put_stream(std::string key, Read read) {
+  SKIFF_CO_TRY(Payload part, co_await read_part(env_, &read, 1));
+  if (part.bytes.size() == part_size(1))
+    co_return co_await put_parts(std::move(key), std::move(part), &read);
   Call call{http::Method::put, std::move(key), {}, std::move(part)};
   SKIFF_CO_CHECK(co_await perform(std::move(call)));
   co_return Result<void>();
 }
 
-Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uint64_t size) {
+Task<Result<void>> Bucket::put_parts(std::string key, Payload first, const Read* read) {
   Call begin{.method = http::Method::post, .key = key};
   begin.query.add("uploads", "");
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
@@ -316,7 +309,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   if (!upload_id) co_return annotate(upload_id.error(), ObjectUrl{name_, key}.to_string());
   Call end{.key = key};
   end.query.add("uploadId", *upload_id);
-  auto list = co_await send_parts(key, file, size, *upload_id);
+  auto list = co_await send_parts(key, std::move(first), read, *upload_id);
   Error error;
   if (list) {
     Call complete = end;
@@ -341,13 +334,12 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   co_return error;
 }
 
-Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, std::uint64_t size,
+Task<Result<std::string>> Bucket::send_parts(std::string key, Payload part, const Read* read,
                                              std::string upload_id) {
-  const std::uint64_t step = part_size(size);
   std::string list = "<CompleteMultipartUpload>";
-  std::uint64_t number = 1;
-  for (std::uint64_t from = 0; from < size; from += step, ++number) {
-    SKIFF_CO_TRY(Payload part, co_await read_part(env_, file, from, std::min(step, size - from)));
+  for (std::size_t number = 1; !part.bytes.empty(); ++number) {
+    if (number > kMaxParts)
+      co_return Error{Code::too_large, ObjectUrl{name_, key}.to_string() + ": too many parts"};
     Call call{http::Method::put, key, {}, std::move(part)};
     call.query.add("partNumber", fmt::to_string(number));
     call.query.add("uploadId", upload_id);
@@ -359,20 +351,19 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     }
     list += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number,
                         xml_escape(tag));
+    SKIFF_CO_TRY(part, co_await read_part(env_, read, number + 1));
   }
   co_return list + "</CompleteMultipartUpload>";
 }
 
-Task<Result<void>> Bucket::get(std::string key, std::string file) {
+Task<Result<void>> Bucket::get(std::string key, Write write) {
   std::uint64_t received = 0;
   for (int attempt = 0;; ++attempt) {
     const std::uint64_t before = received;
-    const auto completed = co_await receive(key, file, &received);
+    const auto completed = co_await receive(key, &write, &received);
     if (completed && *completed) co_return Result<void>();
     if (received > before) attempt = 0;  // progress resets the retry count
     if (completed && co_await wait_before_retry(attempt)) continue;
-    std::error_code ec;
-    std::filesystem::remove(file, ec);
     if (!completed) co_return completed.error();
     co_return Error{Code::unavailable,
                     ObjectUrl{name_, key}.to_string() + ": the connection failed repeatedly"};
@@ -380,7 +371,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
 }
 
 // Returns false if the download was interrupted and can resume at offset `received`.
-Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* received) {
+Task<Result<bool>> Bucket::receive(std::string key, const Write* write, std::uint64_t* received) {
   Call call{.key = key};
   if (*received > 0) call.headers.add("Range", fmt::format("bytes={}-", *received));
   const Result<Reply> reply = co_await send_to_region(&call);
@@ -393,18 +384,16 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
     co_return error_from_response(status, response.body, ObjectUrl{name_, key}.to_string());
   }
   const std::string desired_range = fmt::format("bytes {}-", *received);
-  if (status == 200) *received = 0;  // the server ignored the Range header
   if (status == 206 && !response.headers.get("Content-Range").starts_with(desired_range)) {
     co_return Error{Code::invalid, "the server returned a different byte range than requested"};
   }
-  co_return co_await store(reply->stream.get(), std::move(file), received);
+  // With status 200, the server has ignored the Range header.
+  co_return co_await store(reply->stream.get(), status == 200 ? 0 : *received, write, received);
 }
 
-Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
-                                 std::uint64_t* received) {
-  UniqueFd out;
-  const std::uint64_t from = *received;
-  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return resume_download(out, file, from); }));
+// `stream` begins at `position` of the object.
+Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::uint64_t position,
+                                 const Write* write, std::uint64_t* received) {
   for (bool ended = false; !ended;) {
     std::string buffer;
     Result<std::string> part = std::string();
@@ -413,14 +402,14 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
       ended = part && part->empty();
       if (part) buffer += *part;
     }
-    SKIFF_CO_CHECK(
-        co_await env_.blocking->run([&] { return files::write_all(out.get(), buffer, file); }));
-    *received += buffer.size();
+    position += buffer.size();
+    if (position > *received) {
+      buffer.erase(0, buffer.size() - static_cast<std::size_t>(position - *received));
+      SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return (*write)(buffer); }));
+      *received = position;
+    }
     if (!part) co_return false;
   }
-  const int error =
-      co_await env_.blocking->run([&] { return ::fsync(out.get()) == 0 ? 0 : errno; });
-  if (error != 0) co_return errno_error(error, "failed to write " + file);
   co_return true;
 }
 

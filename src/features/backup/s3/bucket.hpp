@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -38,8 +39,12 @@ class Bucket {
   Task<Result<std::vector<Object>>> list(std::string prefix);
   // Uploads `file` to `key`. The object becomes visible only when complete.
   Task<Result<void>> put(std::string key, std::string file);
-  // Downloads to a new file (mode 0600), which is removed on failure.
-  Task<Result<void>> get(std::string key, std::string file);
+  // The same for a stream. `read` blocks, and returns fewer bytes only at the end.
+  using Read = std::function<Result<std::string>(std::size_t bytes)>;
+  Task<Result<void>> put_stream(std::string key, Read read);
+  // Passes each byte of the object once to `write`, which blocks.
+  using Write = std::function<Result<void>(std::string_view bytes)>;
+  Task<Result<void>> get(std::string key, Write write);
   // Succeeds if the object does not exist.
   Task<Result<void>> remove(std::string key);
 
@@ -62,11 +67,12 @@ class Bucket {
   Task<Result<http::ClientResponse>> attempt_call(const Call* call);
   Task<Result<http::ClientResponse>> perform(Call call);
   Task<bool> wait_before_retry(int attempt);
-  Task<Result<void>> put_parts(std::string key, std::string file, std::uint64_t size);
-  Task<Result<std::string>> send_parts(std::string key, std::string file, std::uint64_t size,
+  Task<Result<void>> put_parts(std::string key, Payload first, const Read* read);
+  Task<Result<std::string>> send_parts(std::string key, Payload part, const Read* read,
                                        std::string upload_id);
-  Task<Result<bool>> receive(std::string key, std::string file, std::uint64_t* received);
-  Task<Result<bool>> store(http::ResponseStream* stream, std::string file, std::uint64_t* received);
+  Task<Result<bool>> receive(std::string key, const Write* write, std::uint64_t* received);
+  Task<Result<bool>> store(http::ResponseStream* stream, std::uint64_t position, const Write* write,
+                           std::uint64_t* received);
 
   Env env_;
   std::string name_;

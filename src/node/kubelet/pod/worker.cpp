@@ -45,11 +45,12 @@ class ReportedStatuses {
 PodWorker::PodWorker(const Context& context, PodPtr pod)
     : ctx_(context),
       pod_(context, std::move(pod), [this] { report_progress(); }),
-      prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events, [this] {
-        // The sync may be blocked by a pull, a hook or a grace period.
-        if (has_running_containers()) report_progress();
-        request_sync();
-      }) {}
+      prober_(ctx_.env, ctx_.runtime, ctx_.probes, ctx_.events,
+              ctx_.options.root_dir + "/pods/" + pod_->uid(), [this] {
+                // The sync may be blocked by a pull, a hook or a grace period.
+                if (has_running_containers()) report_progress();
+                request_sync();
+              }) {}
 
 void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
                       const std::vector<runtime::ContainerStatus>& containers) {

@@ -1,10 +1,12 @@
 #include "prober/prober.hpp"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 #include "prober/actions.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/wellknown/paused_pod.hpp"
 #include "skiff/lib/base/backoff.hpp"
 #include "skiff/lib/base/contain.hpp"
 #include "skiff/lib/base/ip_address.hpp"
@@ -44,6 +46,16 @@ Result<std::vector<std::string>> probe_command(api::corev1::ExecAction action,
 
 bool is_inconclusive(const Result<void>& result) {
   return !result && result.error().reason == kInconclusive;
+}
+
+// Whether a snapshot has had the pod with this directory paused during the last `period`.
+bool was_paused(const std::string& directory, Duration period) {
+  constexpr Duration kGranularity = 1s;  // of file times
+  struct stat status {};
+  if (::stat((directory + wellknown::kPausedFile).c_str(), &status) == 0) return true;
+  if (::stat((directory + wellknown::kResumedFile).c_str(), &status) != 0) return false;
+  const auto age = RealClock().wall() - WallTime(std::chrono::seconds(status.st_ctim.tv_sec));
+  return age >= 0s && age <= period + kGranularity;
 }
 
 }  // namespace
@@ -119,6 +131,10 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
     if (ended()) break;
     early = early && !result && start < first;
     const TimePoint next = early ? std::min(start + early_delays.next(), first) : start + period;
+    if (!result && was_paused(directory_, clock.now() - start)) {
+      co_await clock.sleep_until(next);
+      continue;
+    }
     if (!early && is_inconclusive(result)) {
       events_.event(*target.pod, "Warning", "Unhealthy",
                     fmt::format("{} probe errored and resulted in unknown state: {}", name_of(type),

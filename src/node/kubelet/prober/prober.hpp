@@ -44,10 +44,15 @@ struct ProbeTarget {
 class Prober {
  public:
   // `changed` is called when a Health changes. All references must outlive the group passed to
-  // watch().
+  // watch(). `directory` is the pod's.
   Prober(Env env, runtime::Runtime& runtime, http::Client& http, client::EventRecorder& events,
-         std::function<void()> changed)
-      : env_(env), runtime_(runtime), http_(http), events_(events), changed_(std::move(changed)) {}
+         std::string directory, std::function<void()> changed)
+      : env_(env),
+        runtime_(runtime),
+        http_(http),
+        events_(events),
+        directory_(std::move(directory)),
+        changed_(std::move(changed)) {}
 
   // Starts probing a container, in place of an earlier instance with its name. A no-op if called
   // again with the same ID.
@@ -87,6 +92,7 @@ class Prober {
   runtime::Runtime& runtime_;
   http::Client& http_;
   client::EventRecorder& events_;
+  std::string directory_;
   std::function<void()> changed_;
   std::map<std::string, WatchedPtr> watched_;
   Counts counts_;

@@ -38,7 +38,7 @@ TEST_CASE("an export keeps holes without storing them") {
   const auto admit = [](sys::TreeEntry&) { return true; };
   REQUIRE(test::ok(extract_archive(in.get(), dir.path + "/to", admit, nullptr)));
   for (const std::string& name : {std::string("/hole"), std::string("/tail"), odd}) {
-    CHECK((files::read(dir.path + "/to" + name).value() ==
+    CHECK((files::read_or_empty(dir.path + "/to" + name) ==
            files::read(dir.path + "/from" + name).value()));
   }
   struct stat status {};

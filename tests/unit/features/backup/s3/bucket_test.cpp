@@ -183,11 +183,6 @@ class Fixture {
     std::ofstream(directory + "/" + name, std::ios::binary) << text;
     return text;
   }
-  std::string text_of(const std::string& name) const {
-    std::stringstream out;
-    out << std::ifstream(directory + "/" + name, std::ios::binary).rdbuf();
-    return out.str();
-  }
   // The error's message; "" for success.
   template <class T>
   std::string error_of(Task<Result<T>> task) {
@@ -220,21 +215,25 @@ bool has(const std::string& text, std::string_view part) {
 
 TEST_CASE("files are uploaded and downloaded intact") {
   Fixture b;
+  std::string down;
+  const auto append = [&](std::string_view bytes) {
+    down += bytes;
+    return Result<void>();
+  };
   for (const std::size_t size : {std::size_t{0}, std::size_t{1000}, std::size_t{20'000'000}}) {
     INFO(size);
     const std::string text = b.file("up", size);
     CHECK(b.error_of(b.bucket->put("a/b c", b.directory + "/up")).empty());
     CHECK((b.s3.objects["a/b c"] == text));  // not to be printed
     b.s3.breaks = size > 1000 ? 2 : 0;
-    CHECK(b.error_of(b.bucket->get("a/b c", b.directory + "/down")).empty());
-    CHECK((b.text_of("down") == text));
+    down.clear();
+    CHECK(b.error_of(b.bucket->get("a/b c", append)).empty());
+    CHECK((down == text));
   }
   CHECK(b.s3.parts.size() == 3);
-  CHECK((fs::status(b.directory + "/down").permissions() & fs::perms(077)) == fs::perms::none);
   CHECK(b.error_of(b.bucket->remove("a/b c")).empty());
-  const std::string gone = b.error_of(b.bucket->get("a/b c", b.directory + "/none"));
+  const std::string gone = b.error_of(b.bucket->get("a/b c", append));
   CHECK((has(gone, "s3://bucket/a/b c: NoSuchKey: gone") && !has(gone, "\r")));
-  CHECK_FALSE(fs::exists(b.directory + "/none"));
 }
 
 TEST_CASE("listings are paginated") {

@@ -1,0 +1,35 @@
+// The volumes and imported images of one node, as an archive that is compressed with Zstandard:
+//
+//   images/...        an image store with only the imported images
+//   volumes/NAME/...  the first copy of a volume (live_trees.hpp)
+//   changes/N.tar     the changes of the preceding volumes, which pods use together
+//
+// See docs/decisions/0132-volumes-in-snapshots.md. All functions block.
+#pragma once
+
+#include "live_trees.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/storage/store/data_keys.hpp"
+#include "skiff/storage/store/snapshot.hpp"
+#include "snapshot_contents.hpp"
+
+namespace skiff::backup {
+
+inline constexpr std::string_view kImagesPrefix = "images/";
+inline constexpr std::string_view kVolumesPrefix = "volumes/";
+inline constexpr std::string_view kChangesPrefix = "changes/";
+
+struct NodeData {
+  std::string data_dir;
+  std::string node;
+  Proceed proceed = [] { return Result<void>(); };
+};
+
+// Saves the volumes that `snapshot` has on the node. `encryptor` decrypts that.
+Result<SnapshotContents> write_data_archive(const NodeData& data, const std::string& snapshot,
+                                            store::EncryptorPtr encryptor, const ByteSink& sink);
+
+// Whether the built-in provisioner has created the volume, on any node.
+bool is_local_path(api::corev1::PersistentVolume volume);
+
+}  // namespace skiff::backup

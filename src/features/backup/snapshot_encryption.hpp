@@ -1,0 +1,42 @@
+// Encrypts a running server's snapshots, with its keys and optionally its volumes.
+#pragma once
+
+#include <atomic>
+
+#include "encrypted_snapshot.hpp"
+#include "skiff/lib/base/atomic_shared_ptr.hpp"
+#include "skiff/program/feature/feature.hpp"
+
+namespace skiff::backup {
+
+// `snapshot` is the file with the state. Thread-safe; all but the last two functions block.
+class SnapshotEncryption {
+ public:
+  // The file is read each time: a new passphrase counts from the next snapshot on.
+  SnapshotEncryption(const Feature::ServerContext& server, std::string passphrase_file);
+
+  Result<void> write_file(const std::string& snapshot, const std::string& path) const;
+  Result<void> write_file_with_volumes(const std::string& snapshot, const std::string& path) const;
+  Result<void> stream_with_volumes(const std::string& snapshot, const ByteSink& sink) const;
+  // Verifies a retained snapshot, which need not be encrypted.
+  Result<void> recheck(const std::string& path) const;
+
+  // SnapshotContents::problems() of the last snapshot with volumes.
+  std::vector<std::string> volume_problems() const;
+  // Once this task is cancelled, work on volumes fails, so that it does not delay the server's end.
+  Task<void> interrupt_when_cancelled();
+
+ private:
+  ClusterKeys current_keys() const;
+  Result<void> record(const Result<EncryptedSnapshot>& written) const;
+
+  Random& random_;
+  const membership::Encryption& encryption_;
+  std::string passphrase_file_;
+  ClusterKeys keys_;
+  IncludedData data_;
+  std::atomic<bool> is_interrupted_ = false;
+  mutable AtomicSharedPtr<const SnapshotContents> last_contents_;
+};
+
+}  // namespace skiff::backup
