@@ -121,6 +121,7 @@ class ImageDisk {
                        CompressedLayerRetention retention) const;
   // The caller closes it. Fails with not_found, also for malformed digests.
   Result<int> open_compressed(const LayerDigests& layer) const;
+  // Without a prefix, the copies of imports go only if the disk is nearly full.
   void remove_compressed(const std::string& prefix = "") const;
 
   // These move files out of the store at once, so that their names can be used again. They return

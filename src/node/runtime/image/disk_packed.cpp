@@ -8,6 +8,7 @@
 
 #include "image/digest.hpp"
 #include "image/disk.hpp"
+#include "image/layer_copy.hpp"
 #include "skiff/lib/base/files.hpp"
 
 namespace skiff::runtime {
@@ -40,7 +41,9 @@ Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
 }
 
 void ImageDisk::remove_compressed(const std::string& prefix) const {
+  const bool spares_imports = prefix.empty() && has_room_for_copies(root_);
   for (const auto& name : files::list_or_empty(root_ + "/packed")) {
+    if (spares_imports && name.ends_with(kImportedSuffix)) continue;
     if (name.starts_with(prefix)) ::unlink((root_ + "/packed/" + name).c_str());
   }
 }

@@ -13,9 +13,6 @@
 namespace skiff::runtime {
 namespace {
 
-// With less, the kubelet's defaults would collect images and evict pods.
-constexpr unsigned kFreePercentForCopies = 15;
-
 bool begins_plain_tar(std::span<const char> bytes) {
   constexpr std::size_t kMagicOffset = 257;
   return bytes.size() > kMagicOffset &&
@@ -23,6 +20,13 @@ bool begins_plain_tar(std::span<const char> bytes) {
 }
 
 }  // namespace
+
+bool has_room_for_copies(const std::string& path) {
+  // A little above the kubelet's default for evictions.
+  constexpr unsigned kFreePercent = 7;
+  struct statvfs disk {};
+  return ::statvfs(path.c_str(), &disk) != 0 || disk.f_bavail * 100 >= disk.f_blocks * kFreePercent;
+}
 
 LayerCopy::LayerCopy(const ByteSource& source, const std::string& staging)
     : source_(source),
@@ -47,10 +51,7 @@ Result<std::span<const char>> LayerCopy::read() {
 }
 
 Result<void> LayerCopy::append(std::span<const char> bytes) {
-  struct statvfs disk {};
-  if (::fstatvfs(file_.get(), &disk) == 0 &&
-      disk.f_bavail * 100 < disk.f_blocks * kFreePercentForCopies)
-    return unavailable("the disk is nearly full");
+  if (!has_room_for_copies(temporary_)) return unavailable("the disk is nearly full");
   if (!std::exchange(has_begun_, true) && begins_plain_tar(bytes)) {
     compressor_.reset(ZSTD_createCCtx());
     SKIFF_ENSURE(compressor_ != nullptr, "failed to initialize zstd");

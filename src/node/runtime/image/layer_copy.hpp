@@ -11,6 +11,9 @@
 
 namespace skiff::runtime {
 
+// For the file system of `path`. Blocks.
+bool has_room_for_copies(const std::string& path);
+
 // A copy never makes an import fail: it is abandoned if the disk is nearly full. Blocks.
 class LayerCopy {
  public:
