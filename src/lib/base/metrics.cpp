@@ -88,7 +88,7 @@ Registry::Child& Registry::child(std::string name, std::string help, Type type,
   SKIFF_ENSURE(family.type == type && family.label_names == label_names &&
                    values.size() == label_names.size(),
                "a metric was registered twice with different types or labels");
-  // A series is never removed, and some are named after objects.
+  // Some series are named after objects.
   constexpr std::size_t kMaxSeriesOfFamily = 4096;
   if (family.children.size() >= kMaxSeriesOfFamily && !family.children.contains(values))
     std::ranges::fill(values, "other");
@@ -120,6 +120,17 @@ Histogram& Registry::histogram(std::string name, std::string help, std::vector<d
                    std::move(values));
   if (!c.histogram) c.histogram = std::make_unique<Histogram>(std::move(bounds));
   return *c.histogram;
+}
+
+void Registry::remove(std::string_view name, const LabelValues& first_values) {
+  const ThreadLock lock(mutex_);
+  const auto family = families_.find(name);
+  if (family == families_.end()) return;
+  auto& children = family->second.children;
+  auto it = children.lower_bound(first_values);
+  while (it != children.end() &&
+         std::ranges::mismatch(first_values, it->first).in1 == first_values.end())
+    it = children.erase(it);
 }
 
 void Registry::on_render(std::function<void()> refresh) {

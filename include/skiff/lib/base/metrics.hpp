@@ -58,6 +58,9 @@ class Registry {
                LabelValues values = {});
   Histogram& histogram(std::string name, std::string help, std::vector<double> bounds,
                        std::vector<std::string> label_names = {}, LabelValues values = {});
+  // Deletes the series of the family `name` whose label values begin with `first_values`. Only
+  // their owner may call this, because references to them become invalid.
+  void remove(std::string_view name, const LabelValues& first_values);
   // `refresh` runs before each render, to set gauges that are expensive to compute.
   void on_render(std::function<void()> refresh);
 

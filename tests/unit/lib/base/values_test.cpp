@@ -117,6 +117,19 @@ TEST_CASE("metrics render as Prometheus text") {
         "requests_total{code=\"200\"} 3\n");
 }
 
+TEST_CASE("series are removed by their first label values") {
+  metrics::Registry registry;
+  for (const char* name : {"a", "b", "bb"}) {
+    for (const char* code : {"1", "2"}) registry.counter("n", "N.", {"name", "code"}, {name, code});
+  }
+  registry.remove("n", {"b"});
+  registry.remove("n", {"a", "1"});
+  registry.remove("unknown", {"a"});
+  CHECK(registry.render() ==
+        "# HELP n N.\n# TYPE n counter\nn{name=\"a\",code=\"2\"} 0\n"
+        "n{name=\"bb\",code=\"1\"} 0\nn{name=\"bb\",code=\"2\"} 0\n");
+}
+
 TEST_CASE("log lines quote what needs quoting") {
   std::vector<std::string> lines;
   VirtualClock clock;
