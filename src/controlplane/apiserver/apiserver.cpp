@@ -58,7 +58,7 @@ struct ApiServer::State {
   OpenApi openapi{registry.catalog(), aggregator, remote_discovery, options.git_version};
   KubeletClient kubelets{env, registry, options};
   UsageCollector usage{env, registry, kubelets};
-  RequestMetrics request_metrics{env};
+  RequestMetrics request_metrics{env, registry.catalog()};
 
   HealthHandler health{env, registry.store(), options.checks};
   HistoryAccess history_access{env, registry, authorizer};
@@ -72,7 +72,7 @@ struct ApiServer::State {
       .proxy = {env, registry, kubelets},
       .aggregator_proxy = {env, aggregator, remote_discovery, flow_control, request_metrics},
       .non_resource = {env, registry.catalog(), health, discovery, remote_discovery, openapi,
-                       tokens, version_json(options)},
+                       request_metrics, tokens, version_json(options)},
       .routes = {registry, authorizer, history_access, options},
   };
   Router router{env, registry, flow_control, request_metrics, handlers, options.request_timeout};

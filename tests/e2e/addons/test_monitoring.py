@@ -136,4 +136,4 @@ class TestTerminations:
         wait_equal(lambda: api.request("GET", "/apis/missing.example/v1/things").status, 503)
         assert value(api, TERMINATIONS, "503")
         api.delete("apiservice", name)
-        wait_equal(lambda: value(api, "aggregator_unavailable_apiservice", name), 0)
+        wait_equal(lambda: f'name="{name}"' in api.text("/metrics"), False)

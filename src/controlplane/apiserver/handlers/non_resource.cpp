@@ -135,7 +135,10 @@ Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value
   const std::string_view path = c.info.path;
   if (path == "/version" || path == "/version/") return version(c);
   if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
-  if (path == "/metrics") return metrics_response(env_.metrics->render() + render_accounts());
+  if (path == "/metrics") {
+    request_metrics_.forget_deleted_resources();
+    return metrics_response(env_.metrics->render() + render_accounts());
+  }
   if (tokens_ && path == "/.well-known/openid-configuration") {
     return json_text_response(openid_configuration(*tokens_));
   }

@@ -5,6 +5,7 @@
 #include "handlers/health.hpp"
 #include "openapi/openapi.hpp"
 #include "request/context.hpp"
+#include "request/metrics.hpp"
 
 namespace skiff::apiserver {
 
@@ -16,13 +17,15 @@ class NonResourceHandler {
  public:
   NonResourceHandler(Env env, registry::Catalog& catalog, HealthHandler& health,
                      Discovery& discovery, RemoteDiscovery& remote_discovery, OpenApi& openapi,
-                     const ServiceAccountTokens* tokens, std::string version)
+                     RequestMetrics& request_metrics, const ServiceAccountTokens* tokens,
+                     std::string version)
       : env_(env),
         catalog_(catalog),
         health_(health),
         discovery_(discovery),
         remote_discovery_(remote_discovery),
         openapi_(openapi),
+        request_metrics_(request_metrics),
         tokens_(tokens),
         version_(std::move(version)) {}
 
@@ -40,6 +43,7 @@ class NonResourceHandler {
   Discovery& discovery_;
   RemoteDiscovery& remote_discovery_;
   OpenApi& openapi_;
+  RequestMetrics& request_metrics_;
   const ServiceAccountTokens* tokens_;
   std::string version_;
 };

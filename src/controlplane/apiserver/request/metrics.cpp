@@ -2,11 +2,17 @@
 
 #include <fmt/format.h>
 
+#include <array>
+#include <set>
+
 namespace skiff::apiserver {
 namespace {
 
-// Series are never removed, and CRDs can add any number of resources.
+// CRDs can add any number of resources.
 constexpr std::size_t kMaxSeries = 1000;
+constexpr const char* kRequestsMetric = "apiserver_request_total";
+constexpr const char* kDurationsMetric = "apiserver_request_duration_seconds";
+constexpr const char* kSliDurationsMetric = "apiserver_request_sli_duration_seconds";
 const std::vector<std::string> kRequestLabels = {"verb",     "group",       "version",
                                                  "resource", "subresource", "scope"};
 
@@ -23,7 +29,7 @@ metrics::Counter& requests(metrics::Registry& registry, metrics::LabelValues val
   std::vector<std::string> names = kRequestLabels;
   names.emplace_back("code");
   values.push_back(fmt::to_string(status));
-  return registry.counter("apiserver_request_total", "Number of requests.", std::move(names),
+  return registry.counter(kRequestsMetric, "Number of requests.", std::move(names),
                           std::move(values));
 }
 
@@ -35,7 +41,7 @@ metrics::Counter& terminations(metrics::Registry& registry, int status) {
 
 }  // namespace
 
-RequestMetrics::RequestMetrics(Env env) : env_(env) {
+RequestMetrics::RequestMetrics(Env env, registry::Catalog& catalog) : env_(env), catalog_(catalog) {
   terminations(*env_.metrics, 429);  // rate() needs a sample from before the first burst
   // The error budget rules add failed requests to slow ones, and have no result without this term.
   for (const char* verb : {"GET", "POST"}) requests(*env_.metrics, {verb, "", "", "", "", ""}, 500);
@@ -66,19 +72,39 @@ RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_re
   key_.clear();
   for (const std::string_view label : labels) key_.append(label) += '/';
   if (const auto known = series_.find(key_); known != series_.end()) return known->second;
-  if (with_resource && series_.size() >= kMaxSeries) return series_of(c, false);
+  forget_deleted_resources();
+  // A watch ends after its CRD.
+  if (with_resource &&
+      (series_.size() >= kMaxSeries || !catalog_.find(info.group, info.version, info.resource)))
+    return series_of(c, false);
   Series& series = series_[key_];
+  series.is_custom = with_resource && c.resource->custom != nullptr;
   series.labels.assign(labels.begin(), labels.end());
   series.labels[0] = verb_label(series.labels[0]);
   series.durations = &env_.metrics->histogram(
-      "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
+      kDurationsMetric, "Request latency in seconds, excluding watches.",
       {0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10},
       kRequestLabels, series.labels);
   series.sli_durations = &env_.metrics->histogram(
-      "apiserver_request_sli_duration_seconds",
+      kSliDurationsMetric,
       "Request latency in seconds, without flow control queues and admission webhooks.",
       {0.005, 0.05, 0.1, 0.5, 1, 5, 30}, kRequestLabels, series.labels);
   return series;
+}
+
+void RequestMetrics::forget_deleted_resources() {
+  const std::uint64_t generation = catalog_.generation();
+  if (std::exchange(catalog_generation_, generation) == generation) return;
+  std::set<std::array<std::string_view, 3>> custom;
+  const std::vector<api::ResourcePtr> served = catalog_.custom();
+  for (const api::ResourcePtr& r : served) custom.insert({r->group, r->version, r->plural});
+  std::erase_if(series_, [&](const auto& entry) {
+    const metrics::LabelValues& labels = entry.second.labels;
+    if (!entry.second.is_custom || custom.contains({labels[1], labels[2], labels[3]})) return false;
+    for (const char* family : {kRequestsMetric, kDurationsMetric, kSliDurationsMetric})
+      env_.metrics->remove(family, labels);
+    return true;
+  });
 }
 
 void RequestMetrics::record(const Context& c, int status, TimePoint begin) {

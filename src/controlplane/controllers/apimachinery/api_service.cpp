@@ -74,6 +74,8 @@ constexpr Duration kAvailabilityCheckPeriod = 30s;
 constexpr Duration kInitialRetry = 250ms;
 constexpr Duration kTimeout = 5s;
 constexpr std::size_t kAttempts = 5;
+constexpr const char* kUnavailableMetric = "aggregator_unavailable_apiservice";
+constexpr const char* kOutagesMetric = "aggregator_unavailable_apiservice_total";
 
 class ApiServiceAvailability final : public LoopController {
  public:
@@ -103,18 +105,16 @@ class ApiServiceAvailability final : public LoopController {
   std::vector<Ptr<APIService>> backed_by(const NamespacedName& service) const {
     return api_services_.by_index(kByService, service.to_string());
   }
-  // `reason` is why the APIService is unavailable, or "" if it is available or deleted.
+  // `reason` is why the APIService is unavailable, or "" if it is available.
   void record_availability(const std::string& name, const std::string& reason) const {
     metrics::Registry* registry = context_.env.metrics;
     if (registry == nullptr) return;
-    metrics::Gauge& unavailable =
-        registry->gauge("aggregator_unavailable_apiservice",
-                        "1 if the APIService is unavailable, else 0.", {"name"}, {name});
+    metrics::Gauge& unavailable = registry->gauge(
+        kUnavailableMetric, "1 if the APIService is unavailable, else 0.", {"name"}, {name});
     if (!reason.empty() && unavailable.value() == 0) {
       registry
-          ->counter("aggregator_unavailable_apiservice_total",
-                    "Number of times that an APIService became unavailable.", {"name", "reason"},
-                    {name, reason})
+          ->counter(kOutagesMetric, "Number of times that an APIService became unavailable.",
+                    {"name", "reason"}, {name, reason})
           .add();
     }
     unavailable.set(reason.empty() ? 0 : 1);
@@ -133,7 +133,11 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   Outcome outcome;
   const auto api_service = api_services_.get(key);
   if (!api_service) {
-    if (retries_.erase(key.name) != 0) record_availability(key.name, "");
+    retries_.erase(key.name);
+    if (metrics::Registry* registry = context_.env.metrics) {
+      for (const char* family : {kUnavailableMetric, kOutagesMetric})
+        registry->remove(family, {key.name});
+    }
     co_return outcome;
   }
   const bool is_local = !api_service->spec().has_service();

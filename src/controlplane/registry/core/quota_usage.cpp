@@ -104,9 +104,11 @@ QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::str
                                                 const std::vector<ItemPtr>& quotas) {
   const std::string prefix = keys::of(resource, ns, "");
   if (!usages_.contains(prefix)) {
-    // Forget the namespaces that no longer have quotas.
+    // Forget the namespaces that no longer have quotas, and the resources of deleted CRDs.
     std::erase_if(usages_, [&](const auto& entry) {
-      return core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
+      const auto& [group, plural] = entry.second.group_resource;
+      return !core.catalog.stored(group, plural) ||
+             core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
     });
     usages_[prefix].group_resource = {std::string(resource.group), std::string(resource.plural)};
     usages_[prefix].range = store::Range::prefix(prefix);

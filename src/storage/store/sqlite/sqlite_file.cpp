@@ -150,6 +150,7 @@ int SqliteFile::insert_row(const RawRecord& row) {
   if (row.previous != 0 || (row.flags & kErase) != 0) tail_supersedes_ = true;
   tail_bytes_ += bytes;
   if (meter_ != nullptr) meter_->count(row.key, bytes);
+  if (meter_ != nullptr && (row.flags & kErase) != 0) meter_->key_erased(row.key);
   return insert_.run();
 }
 

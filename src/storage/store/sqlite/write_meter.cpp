@@ -6,6 +6,11 @@
 #include "skiff/storage/store/log.hpp"
 
 namespace skiff::store {
+namespace {
+
+constexpr const char* kRecordBytesMetric = "skiff_store_record_bytes_total";
+
+}  // namespace
 
 std::string_view WriteMeter::resource_of(std::string_view key) {
   if (key.starts_with('/')) key.remove_prefix(1);
@@ -15,9 +20,8 @@ std::string_view WriteMeter::resource_of(std::string_view key) {
 }
 
 metrics::Counter& WriteMeter::counter(std::string name) {
-  return registry_.counter("skiff_store_record_bytes_total",
-                           "Bytes of records written, by resource.", {"resource"},
-                           {std::move(name)});
+  return registry_.counter(kRecordBytesMetric, "Bytes of records written, by resource.",
+                           {"resource"}, {std::move(name)});
 }
 
 void WriteMeter::count(std::string_view key, std::size_t bytes) {
@@ -33,6 +37,17 @@ void WriteMeter::count(std::string_view key, std::size_t bytes) {
     it = counters_.emplace(name, &c).first;
   }
   it->second->add(static_cast<double>(bytes));
+}
+
+void WriteMeter::key_erased(std::string_view key) {
+  if (resource_of(key) != "apiextensions.k8s.io/customresourcedefinitions") return;
+  const std::string_view name = key.substr(key.rfind('/') + 1);  // PLURAL.GROUP
+  const std::size_t dot = name.find('.');
+  const auto it = counters_.find(fmt::format("{}/{}", name.substr(dot + 1), name.substr(0, dot)));
+  if (it == counters_.end()) return;
+  counter("other").add(it->second->value());
+  registry_.remove(kRecordBytesMetric, {it->first});
+  counters_.erase(it);
 }
 
 namespace {

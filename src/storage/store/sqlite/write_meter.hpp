@@ -16,6 +16,8 @@ class WriteMeter {
   explicit WriteMeter(metrics::Registry& registry) : registry_(registry) {}
   // On the writer's thread.
   void count(std::string_view key, std::size_t bytes);
+  // If `key` is that of a CRD, counts the bytes of its resource as "other" from now on.
+  void key_erased(std::string_view key);
   // Returns "core/pods" for "/core/pods/ns/name".
   static std::string_view resource_of(std::string_view key);
 
