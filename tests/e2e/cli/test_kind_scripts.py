@@ -6,7 +6,7 @@ import pytest
 
 import debian
 import sandbox
-from common import wait_equal
+from common import wait_equal, wait_for
 from images import Registry, docker_archive
 from local_clusters import KindUser, fetch
 from manifests import BUSYBOX, busybox_pod, deployment, manifest, network_policy, service
@@ -93,7 +93,10 @@ def test_a_script_publishes_and_uses_its_own_registry(user):
     for name, image in ("by-port", "localhost:5001/app:1"), ("by-name", "kind-registry:5000/app:1"):
         api.create(busybox_pod(name, container={"image": image, "imagePullPolicy": "Always"}))
         api.wait_ready(name)
-    assert "app" in api.sh("by-name", "busybox wget -qO- http://kind-registry:5000/v2/_catalog")
+    catalog = "busybox wget -qO- http://kind-registry:5000/v2/_catalog 2>&1"
+    assert "refused" in api.sh("by-name", catalog, ok=False)  # other clusters pull what a pod could push
+    user.skiff("up kind --allow-host-ports 5001")
+    wait_for("the registry", lambda: "app" in api.sh("by-name", catalog, ok=False))
 
 
 def test_an_image_that_ko_pushes_to_the_clusters_registry_runs(user):

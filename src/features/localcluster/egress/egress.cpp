@@ -121,12 +121,12 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
       std::ranges::count(registry_aliases_, fmt::to_string(to.port())) != 0) {
     to.port(registry_port_);
   }
-  const bool to_kind_registry = to_host && kind_registry_port_ && to.port() == kKindRegistryPort &&
-                                !host_ports_.contains(to.port());
-  if (to_kind_registry) to.port(*kind_registry_port_);
+  if (to_host && kind_registry_port_ && to.port() == kKindRegistryPort &&
+      !host_ports_.contains(to.port())) {
+    to.port(*kind_registry_port_);
+  }
   const bool to_registry = to_host && to.port() == registry_port_;
-  const bool restricted =
-      to_host && !to_registry && !to_kind_registry && !host_ports_.contains(to.port());
+  const bool restricted = to_host && !to_registry && !host_ports_.contains(to.port());
   if (restricted) forwarded = forwarder_.find_listener(to.port());
   if (restricted && !forwarded) {
     if (reported_.insert(to.port()).second) {

@@ -26,7 +26,7 @@ class EgressProxy {
   void allow_host_ports(const std::vector<AllowedPort>& ports);
   // Redirects connections to these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
-  // Opens this port of the host as kKindRegistryPort, unless that port itself is allowed.
+  // Leads kKindRegistryPort to this port of the host, unless the former itself is allowed.
   void alias_kind_registry(std::optional<std::uint16_t> port) { kind_registry_port_ = port; }
 
  private:
