@@ -39,8 +39,9 @@ constexpr const char* kUnsavedOfNode[] = {
 constexpr const char* kKeptByReset[] = {
     "audit",     "crashes",           "created-snapshots", "snapshot-checksums",
     "snapshots", "uploaded-snapshots"};
-// These files are named after their content. Layers are shared only through the image cache.
-constexpr const char* kImmutable[] = {"node-*/images/blobs", "registry/blobs"};
+// These files are named after their content, and no node can write to them. Layers are shared only
+// through the image cache.
+constexpr const char* kImmutable[] = {"registry/blobs"};
 // Copies of layers for other nodes. They are not in kUnsavedOfNode, since exports of 0.1.0 have
 // them.
 constexpr const char* kCompressedLayers[] = {"node-*/images/packed/*"};
