@@ -73,6 +73,18 @@ def test_a_cluster_starts_from_a_kept_save_with_only_the_access_that_is_given_no
 
 
 @pytest.mark.full
+def test_a_new_cluster_shares_no_file_with_a_save_and_inherits_none_by_its_name(user):
+    record = user.clusters / ".save-base/record.json"
+    record.write_text(json.dumps({"cluster": "again", "kept": False}))  # as after rm -r of that cluster
+    user.skiff("up again --from base")
+    blobs = [path for path in (user.clusters / "again/node-1/images/blobs").rglob("*") if path.is_file()]
+    assert blobs and all(path.stat().st_nlink == 1 for path in blobs)
+    user.skiff("down again")
+    assert saves(user) == {"base": ("", False)}
+    user.skiff("saves keep base")
+
+
+@pytest.mark.full
 def test_a_cluster_has_several_saves_which_go_with_it_unless_they_are_kept(user):
     user.skiff("up two --from base")
     for name in "a", "b":

@@ -26,6 +26,19 @@ bool is_of_other_user(const std::string& path) {
   return ::stat(path.c_str(), &status) == 0 && status.st_uid != ::geteuid();
 }
 
+// Calls `change` with the lock of each save that belongs to `cluster`.
+Result<void> for_each_save_of(const LocalCluster& cluster, const auto& change) {
+  for (const NamedSave& save : NamedSave::all(cluster)) {
+    // Only a command with the cluster's lock makes a save its own, so others need no waiting for.
+    if (const auto seen = save.ownership(); !seen || seen->cluster != cluster.name()) continue;
+    SKIFF_TRY(const ClusterLock lock, save.lock());
+    const Result<SaveOwnership> ownership = save.ownership();
+    if (!ownership || ownership->cluster != cluster.name()) continue;
+    SKIFF_CHECK(change(save, *ownership));
+  }
+  return {};
+}
+
 }  // namespace
 
 static void json_fields(api::JsonFields& f, SaveOwnership& ownership) {
@@ -110,16 +123,16 @@ std::vector<std::string> dependent_saves(const LocalCluster& cluster) {
   return out;
 }
 
+Result<void> disown_named_saves(const LocalCluster& cluster) {
+  return for_each_save_of(cluster, [](const NamedSave& save, const SaveOwnership& ownership) {
+    return save.set_ownership({.kept = ownership.kept});
+  });
+}
+
 Result<void> release_named_saves(const LocalCluster& cluster) {
-  for (const NamedSave& save : NamedSave::all(cluster)) {
-    // Only a command with the cluster's lock makes a save its own, so others need no waiting for.
-    if (const auto seen = save.ownership(); !seen || seen->cluster != cluster.name()) continue;
-    SKIFF_TRY(const ClusterLock lock, save.lock());
-    const Result<SaveOwnership> ownership = save.ownership();
-    if (!ownership || ownership->cluster != cluster.name()) continue;
-    SKIFF_CHECK(ownership->kept ? save.set_ownership({.kept = true}) : save.remove());
-  }
-  return {};
+  return for_each_save_of(cluster, [](const NamedSave& save, const SaveOwnership& ownership) {
+    return ownership.kept ? save.set_ownership({.kept = true}) : save.remove();
+  });
 }
 
 }  // namespace skiff::localcluster

@@ -63,6 +63,10 @@ LocalCluster beside_own_saves();
 // The names of the saves that are deleted with `cluster`.
 std::vector<std::string> dependent_saves(const LocalCluster& cluster);
 
+// Keeps a new cluster from owning the saves of an earlier one of its name that was removed by other
+// means, such as release 0.2.0.
+Result<void> disown_named_saves(const LocalCluster& cluster);
+
 // Removes the named saves of a cluster that is being deleted, except for those that are kept.
 Result<void> release_named_saves(const LocalCluster& cluster);
 

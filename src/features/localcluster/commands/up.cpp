@@ -10,6 +10,7 @@
 #include <set>
 
 #include "cluster/environment.hpp"
+#include "cluster/named_save.hpp"
 #include "cluster/operations.hpp"
 #include "commands/commands.hpp"
 #include "commands/dns_deployment.hpp"
@@ -407,6 +408,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   if (requested.must_be_new && !is_new)
     co_return Error{Code::already_exists, "the cluster \"" + cluster.name() + "\" already exists"};
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
+  if (is_new || requested.is_new_copy) SKIFF_CO_CHECK(disown_named_saves(cluster));
   Result<LocalClusterSettings> wanted = settings_for(cluster, requested);
   if (wanted && cluster.supervisor() == 0) {
     if (const auto usable = require_usable_file_systems(cluster); !usable) wanted = usable.error();
