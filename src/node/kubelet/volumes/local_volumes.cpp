@@ -191,6 +191,8 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(std::s
       co_await with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
                             volumes_.uncached().list("", volumes_on_node(options_.node_name)));
   if (!current && offline == Offline::fail) co_return current.error();
+  if (offline == Offline::fail && current->resource_version == "0")
+    co_return unavailable("the volumes are from the cache");
   const auto referenced = referenced_names(current ? current->items : volumes_.list());
   std::erase_if(released, [&](const ReleasedVolume& v) { return referenced.contains(v.name); });
   co_return released;
