@@ -140,6 +140,26 @@ def test_single_server_without_its_database():
     assert starts("web", "client", "database") == [2, 2, 2], "pods were restarted"
 
 
+@pytest.mark.full
+def test_retained_data_does_not_expire_without_the_database():
+    (server,) = Cluster("--snapshot-schedule", "0", servers="a")
+    api = server.start_node().api
+    run_application(api)
+    api.create(claim("old"), pod("old", volume=claimed("old")))
+    api.wait_ready("old")
+    api.delete("pod", "old")
+    api.delete("pvc", "old")
+    (retained,) = wait_for("the retained data", lambda: list(server.data.glob("storage/.released/*_pvc-*")))
+    wait_for_quiet_cache(server)
+    cut_power(server)
+    move_away(server, "state.db*")
+
+    server.flags += ["--deleted-volume-retention", "1s"]
+    server.begin()
+    wait_for("the kubelet's refusal", lambda: "the volumes are from the cache" in text_of(server.log))
+    assert retained.exists()
+
+
 @pytest.fixture
 def cluster():
     """Only c has a node. It runs the application, and the pods "stale" and "movable-0"."""
