@@ -156,7 +156,7 @@ def test_retained_data_does_not_expire_without_the_database():
 
     server.flags += ["--deleted-volume-retention", "1s"]
     server.begin()
-    wait_for("the kubelet's refusal", lambda: "the volumes are from the cache" in text_of(server.log))
+    wait_for("the kubelet's refusal", lambda: "the volumes are from the cache" in server.log())
     assert retained.exists()
 
 
