@@ -5,10 +5,10 @@ import re
 import subprocess
 import sys
 
-COMMANDS = """prepare; up ls pause resume stop start down; save reset clone export; cache node connect;
+COMMANDS = """prepare; up ls pause resume stop start down; save reset saves clone export; cache node connect;
 completion; open; tour; server; server remove; agent; install generalize uninstall; upgrade; migrate; status; check; check network;
-check security; why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo;
-version"""
+check security; why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kind; kubectl;
+demo; version"""
 
 
 def help_of(skiff, command):
