@@ -1,4 +1,5 @@
 """Compares all objects of a cluster, in every version that it serves, with an earlier state."""
+import itertools
 import json
 import re
 
@@ -41,8 +42,16 @@ def _read_objects(api):
                     path = "/".join(filter(None, [root, name, version["version"], resource["resource"]]))
                     for one in api.expect(200, "GET", path)["items"]:
                         key = f"{kind} {one['metadata'].get('namespace', ALL)}/{one['metadata']['name']}"
-                        found[key] = dict(_fields(one))
+                        found[key] = dict(_fields(_by_permission(one) if "aggregationRule" in one else one))
     return {key: fields for key, fields in found.items() if not UNCOMPARED.match(key)}
+
+
+def _by_permission(role):
+    """A release may order and group the rules of its default roles differently."""
+    parts = "verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs"
+    granted = (itertools.product(*(rule.get(part) or [""] for part in parts)) for rule in role.get("rules") or [])
+    permissions = {",".join(one): True for one in itertools.chain.from_iterable(granted)}
+    return role | {"rules": permissions, "metadata": role["metadata"] | {"managedFields": []}}
 
 
 def _fields(value, path=""):
