@@ -26,6 +26,7 @@ FROM_0_1_0 = [
     r'customresourcedefinitions\S+ v1 /widgets\.converted\.old\S+ \.status\.storedVersions\[1\]: absent -> "v1"',
     r"widgets\.converted\.old\S+ v2 old/a \.spec\.mode:",
 ]
+FROM_0_2_0 = [r"configmaps v1 kube-public/local-registry-hosting \.data\S+ .*hostFromClusterNetwork"]
 
 
 def _read_objects(api):
@@ -101,7 +102,7 @@ def check_unchanged(api, before, *expected):
     """Waits until the objects differ from `before` only as the lists above and the further expressions allow."""
 
     def is_unchanged():
-        if lines := _unexpected(before, _read_objects(api), [*ANY_UPGRADE, *FROM_0_1_0, *expected]):
+        if lines := _unexpected(before, _read_objects(api), [*ANY_UPGRADE, *FROM_0_1_0, *FROM_0_2_0, *expected]):
             raise NotFound(*lines)  # for the message of a timeout
         return True
 
