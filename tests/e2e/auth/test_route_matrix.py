@@ -45,6 +45,7 @@ API_ROUTES = [
     ("POST", "/skiff/v1/upgrade/finalize", ADMIN, 200),
     ("GET", "/skiff/v1/encryption", URL_READERS, 200),
     ("GET", "/skiff/v1/next-root-key", {"server"}, 404),
+    ("GET", "/skiff/v1/member-keys", {"server"}, 200),
     ("POST", "/skiff/v1/encryption/rotate", ADMIN, 200),
     ("POST", "/skiff/v1/encryption/rotate-root", ADMIN, 200),
     ("POST", "/skiff/v1/encryption/reload", ADMIN, 200),
