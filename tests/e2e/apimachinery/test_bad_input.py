@@ -109,9 +109,8 @@ def test_a_damaged_database_is_named(api_server):
     database = api_server.data / "state.db"
     good = database.read_bytes()
     database.write_bytes(os.urandom(4096) + good[4096:])
-    assert "state.db" in api_server.refused()
-    database.write_bytes(good)
     assert api_server.start().api.get("configmap", "kept")["data"] == {"a": "b"}
+    assert "state.db" in api_server.skiff("status", ok=False).stdout
 
 
 def test_a_full_disk_loses_no_acknowledged_write():
