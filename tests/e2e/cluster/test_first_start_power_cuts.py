@@ -14,6 +14,7 @@ import pytest
 from loop_disks import mount_again, mount_new, shut_down, unmount
 from manifests import manifest
 from nodes import Server
+from sandbox import DISK_RECORDS
 
 SYNCS = "fsync,fdatasync,syncfs"
 STRACE = f"strace -f --seccomp-bpf -qq --signal=none --trace={SYNCS} --inject={SYNCS}:delay_exit=2ms".split()
@@ -49,6 +50,8 @@ def test_server_starts_after_each_cut(flags, tmp_path, pytestconfig):
         server.start().api.create(manifest("Secret", "written", stringData={"a": "b"}))
         server.kill()
         unmount(tmp_path)
+        for record in DISK_RECORDS.iterdir():  # the next round has a new disk
+            record.unlink()
         if was_ready:
             break
     assert syncs > 20
