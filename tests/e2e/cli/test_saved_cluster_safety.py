@@ -370,7 +370,11 @@ def test_a_copy_pulls_from_its_own_registry(user, api, tmp_path):
 def entries_of(file):
     unpacked = run("zstd", "-dc", file, text=False).stdout
     with tarfile.open(fileobj=io.BytesIO(unpacked)) as tar:
-        return [(info, tar.extractfile(info).read() if info.isreg() else b"") for info in tar]
+        entries = [(info, tar.extractfile(info).read() if info.isreg() else b"") for info in tar]
+    for info, _ in entries:  # the contents have their holes filled
+        if info.issparse():
+            info.pax_headers = {}
+    return entries
 
 
 def export_of(entries):
