@@ -14,6 +14,7 @@
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
+#include "skiff/program/daemon/data_disk.hpp"
 #include "skiff/program/daemon/data_ownership.hpp"
 #include "skiff/program/membership/encryption.hpp"
 #include "skiff/program/membership/kubernetes_release.hpp"
@@ -56,8 +57,11 @@ class Destination {
   ~Destination() {
     if (!unfinished_ || !remove_entries() || !remove_marker()) return;
     const Result<daemon::DataEntries> left = daemon::list_data(data_dir_);
-    const bool has_only_owner_record = left && left->own.size() == 1;
-    if (has_only_owner_record) std::ignore = daemon::remove_data(data_dir_);
+    const auto is_record = [](const std::string& name) {
+      return name == "owner.json" || name == "disk.json";
+    };
+    if (left && std::ranges::all_of(left->own, is_record) && daemon::remove_data(data_dir_))
+      daemon::forget_data_disk(data_dir_);
   }
 
   // Discards what an interrupted import has left.

@@ -269,7 +269,7 @@ def test_free_space_is_checked_first(tmp_path):
 
 
 @pytest.mark.full
-def test_interrupted_import_does_not_start_and_can_be_repeated(k3s, tmp_path):
+def test_interrupted_import_does_not_start_and_can_be_repeated(k3s, tmp_path, monkeypatch):
     """strace makes each of the import's renames fail in turn, and then kills it there."""
 
     def migrate_with(fault):
@@ -277,6 +277,7 @@ def test_interrupted_import_does_not_start_and_can_be_repeated(k3s, tmp_path):
         return run(*strace, *command(k3s.root, data), ok=False).returncode
 
     run("mount", "-t", "tmpfs", "tmpfs", tmp_path)  # each import flushes its whole file system
+    monkeypatch.setenv("TMPDIR", str(tmp_path))  # no rename records the disk of temporary data
     data = tmp_path / "data"
     migrate(k3s.root, data)
     whole = sorted(data.rglob("*"))
