@@ -446,8 +446,9 @@ def test_a_copy_from_before_the_cluster_grew_is_reported_on_both_sides(tmp_path)
 @pytest.mark.parametrize("member", [False, True], ids=["single", "member"])
 def test_static_pods_run_without_the_database_and_other_pods_keep_their_data(member):
     server = Server().start_node()
-    server.api.create(manifest("ConfigMap", "kept", data={"a": "MAP-TEXT"}))
+    server.api.create(manifest("ConfigMap", "kept", data={"a": "old"}))
     take_snapshot(server)
+    server.api.patch("configmap", "kept", {"data": {"a": "MAP-TEXT"}})  # which has no other copy
     if member:
         server.restart("--cluster-init")
     scratch = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
@@ -479,8 +480,9 @@ def test_static_pods_run_without_the_database_and_other_pods_keep_their_data(mem
     server.stop()
 
     server.start("--snapshot-auto-restore")
-    wait_for("the removal of the pod", lambda: not (server.data / f"kubelet/pods/{uid}").exists())
-    assert (server.data / f"kubelet/lost/{uid}/v/file").read_text() == "precious\n"
+    assert server.api.get("configmap", "kept")["data"] == {"a": "old"}
+    assert server.api.wait_ready("later")["metadata"]["uid"] == uid
+    assert [path.read_text() for path in server.data.glob(f"kubelet/pods/{uid}/volumes/*/v/file")] == ["precious\n"]
 
 
 @pytest.mark.full
