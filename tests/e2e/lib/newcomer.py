@@ -160,14 +160,9 @@ def push_base_image(registry):
     root = bootstrap("base-trixie", "trixie")
     files = run("tar", "-c", "--exclude=*.deb", "-C", root, ".", text=False, timeout=None).stdout
     proxy = start_proxy() | {"root/.npmrc": start_proxy()["etc/npmrc"]}
-    sources = "".join(
-        f"deb http://deb.debian.org/{archive} {suite} main\n"
-        for archive, suite in (
-            ("debian", "trixie"),
-            ("debian", "trixie-updates"),
-            ("debian-security", "trixie-security"),
-        )
-    )
+    mirror = text_of(root / "etc/apt/sources.list").split()[1]
+    suites = f"{mirror} trixie", f"{mirror} trixie-updates", f"{mirror}-security trixie-security"
+    sources = "".join(f"deb {suite} main\n" for suite in suites)
     settings = proxy | {"etc/apt/sources.list": sources}
     layers = [files, images.layer(*(images.entry(name, text.encode()) for name, text in settings.items()))]
     config = images.image_config(layers, ["bash"], search="/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
