@@ -171,10 +171,10 @@ def main():
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)
-        found = [*dead_links(path, text)]
-        if path.name != "flags.md":  # its blocks are the binary's help texts
-            found += [*wrong_flags(flags, text), *untested_commands(text, tests)]
-        breaches += [f"{shown}: {what}" for what in found]
+        breaches += [
+            f"{shown}: {what}"
+            for what in [*dead_links(path, text), *wrong_flags(flags, text), *untested_commands(text, tests)]
+        ]
     for breach in breaches:
         print(breach)
     print(f"{len(documents())} documents, {len(breaches)} breaches")

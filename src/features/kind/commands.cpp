@@ -48,7 +48,7 @@ class Invocation {
 
   Result<Words> parse(CommandLine::Count count = {0, 0}) {
     line.add("quiet", &quiet_, "", "write nothing to standard error", 'q');
-    line.value<std::int64_t>("verbosity", 0, "N", "accepted; skiff has one level of output", 'v');
+    line.value<std::int64_t>("verbosity", 0, "N", "accepted; the output has only one level", 'v');
     line.allow_empty_values();
     SKIFF_TRY(Words words, line.parse(usage_, count));
     if (!line.given("name")) name_ = cmdutil::getenv_or_empty("KIND_CLUSTER_NAME");
@@ -420,8 +420,8 @@ Result<int> kind_main(CommandLine& line) {
   std::string usage = "This is skiff, with these commands of kind:\n\n";
   for (const Verb& verb : kVerbs) usage += "  " + usage_line(verb);
   usage +=
-      "\nskiff kind -- COMMAND runs a script with this program as kind, and fails if the script\n"
-      "did not use it.\n";
+      "\nThe form skiff kind -- COMMAND runs a script with this program as kind, and fails if the\n"
+      "script did not use it.\n";
   if (!words.empty() && !contains(line.args(), "--help") && !contains(line.args(), "-h"))
     return bad_request(fmt::format("unknown command \"{}\"\n{}", words, trim(usage)));
   const bool& version = line.value("version", false, "", "print the version");

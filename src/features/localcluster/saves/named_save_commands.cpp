@@ -77,7 +77,7 @@ Result<int> saves_main(cmdutil::CommandLine& line) {
       "       skiff saves keep SAVE           let a save outlive its cluster\n"
       "       skiff saves export SAVE FILE    write it to a file, with its Secrets in the clear\n"
       "       skiff saves rm SAVE             delete it\n\n"
-      "skiff save --as SAVE makes such a save, and skiff up --from SAVE starts from it.\n";
+      "Make such a save with skiff save --as SAVE, and start from it with skiff up --from SAVE.\n";
   cmdutil::OutputFlag output;
   output.add_to(line, true);
   const bool& yes = line.value("yes", false, "", "do not ask for confirmation on a terminal", 'y');
