@@ -27,6 +27,9 @@ constexpr KnownSetting kKnownOfCluster[] = {
     {"*.apiServer.extraArgs.enable-bootstrap-token-auth", "true", nullptr},
     {"*.apiServer.extraArgs.enable-priority-and-fairness", "true", nullptr},
     {"*.apiServer.extraArgs.service-account-lookup", "true", nullptr},
+    {"*.apiServer.extraArgs.service-account-key-file", "/etc/kubernetes/pki/sa.pub", nullptr},
+    {"*.apiServer.extraArgs.service-account-signing-key-file", "/etc/kubernetes/pki/sa.key",
+     nullptr},
     {"*.apiServer.extraArgs.service-account-max-token-expiration", "*",
      "tokens are valid for as long as was requested"},
     {"*.apiServer.extraArgs.kubelet-preferred-address-types", "*",
@@ -47,6 +50,12 @@ constexpr KnownSetting kKnownOfCluster[] = {
     {"*.controllerManager.extraArgs.*-sync-period", "*", kOwnPace},
     {"*.controllerManager.extraArgs.min-resync-period", "*", kOwnPace},
     {"*.controllerManager.extraArgs.node-monitor-period", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.*-batch-period", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.*node-eviction-rate", "*", kOwnPace},
+    {"*.controllerManager.extraArgs.terminated-pod-gc-threshold", "*",
+     "skiff keeps as many terminated pods as kube-controller-manager does by default"},
+    {"*.controllerManager.extraArgs.cluster-signing-duration", "*",
+     "only a request's expirationSeconds changes how long its certificate is valid"},
     {"*.controllerManager.extraArgs.use-service-account-credentials", "true", nullptr},
     {"*.controllerManager.extraArgs.allocate-node-cidrs", "true", nullptr},
     {"*.extraArgs.authorization-always-allow-paths", "*", kOneProcess},
@@ -147,8 +156,19 @@ void check_runtime_config(std::string_view text, Findings& findings) {
   }
 }
 
+void check_token_issuer(Component& api_server, Translation& out) {
+  const auto domain = out.flags.find("cluster-domain");
+  const std::string own = "https://kubernetes.default.svc." +
+                          (domain == out.flags.end() ? "cluster.local" : domain->second);
+  for (const char* name : {"service-account-issuer", "api-audiences"}) {
+    if (take_text(api_server.arguments, {name}).value_or(own) == own) continue;
+    out.findings.refuse(api_server.setting + "." + name, "skiff supports only " + own);
+  }
+}
+
 void translate_api_server(Component& api_server, Translation& out) {
   Value& arguments = api_server.arguments;
+  check_token_issuer(api_server, out);
   check_runtime_config(take_text(arguments, {"runtime-config"}).value_or(""), out.findings);
   if (auto range = take_text(arguments, {"service-node-port-range"}))
     out.flags["service-node-port-range"] = *range;

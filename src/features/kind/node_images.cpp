@@ -32,7 +32,11 @@ Result<api::Release> release_of_image(std::string_view image) {
   if (!release && name.substr(0, colon).ends_with("kindest/node") && colon < name.size())
     release = api::release_of(name.substr(colon + 1));
   if (release) return require_implemented(*release);
-  return bad_request("skiff runs no node image; only the version of kindest/node:vX.Y.Z is used");
+  return bad_request(
+      fmt::format("skiff runs no node image, and takes a version only from the tag of "
+                  "kindest/node; pass one, such as --image "
+                  "kindest/node:v{}.0",
+                  api::kDefaultRelease.text()));
 }
 
 Result<api::Release> record_node_image(std::string_view image, std::string_view version) {

@@ -17,6 +17,7 @@ namespace {
 
 constexpr std::int32_t kApiServerPort = 6443;                            // on kind's nodes
 constexpr const char* kVolumeDirectory = "/var/local-path-provisioner";  // the same
+constexpr const char* kAnyAddress = "0.0.0.0";
 
 std::optional<api::Release> release_of_nodes(const Config& config, Findings& findings) {
   std::optional<api::Release> out;
@@ -47,7 +48,7 @@ Result<std::uint16_t> host_port_number(std::int32_t number) {
 }
 
 Result<localcluster::PortMapping> translate_port(const ExtraPort& port, Role role) {
-  localcluster::PortMapping out{port.listen_address.empty() ? "0.0.0.0"
+  localcluster::PortMapping out{port.listen_address.empty() ? kAnyAddress
                                                             : listen_address(port.listen_address)};
   SKIFF_CHECK(annotate(check_ipv4(out.address), "listenAddress"));
   SKIFF_TRY(out.host, annotate(host_port_number(port.host_port), "hostPort"));
@@ -116,6 +117,32 @@ localcluster::NodeSettings translate_node(const Node& node, std::string name, Fi
   return out;
 }
 
+// 127.0.0.1 and 0.0.0.0 include ::1, so the mappings of a port for each IP family become one.
+void merge_port_mappings(Translation& out) {
+  using localcluster::PortMapping;
+  std::vector<PortMapping> of_other_nodes;
+  for (localcluster::NodeSettings& node : out.settings.node_settings) {
+    for (const PortMapping& next : std::exchange(node.ports, {})) {
+      const auto overlaps = [&](const PortMapping& other) {
+        return next.host != 0 && next.host == other.host && next.udp == other.udp &&
+               (next.address == other.address || next.address == kAnyAddress ||
+                other.address == kAnyAddress);
+      };
+      const auto own = std::ranges::find_if(node.ports, overlaps);
+      if (std::ranges::any_of(of_other_nodes, overlaps) ||
+          (own != node.ports.end() && own->port != next.port)) {
+        out.findings.refuse(fmt::format("extraPortMappings {}:{}", next.host, next.port),
+                            "another mapping has this hostPort; ::1 counts as 127.0.0.1");
+      } else if (own == node.ports.end()) {
+        node.ports.push_back(next);
+      } else if (next.address == kAnyAddress) {
+        *own = next;
+      }
+    }
+    of_other_nodes.insert(of_other_nodes.end(), node.ports.begin(), node.ports.end());
+  }
+}
+
 void translate_nodes(const Config& config, Translation& out) {
   std::map<Role, int> counts;
   for (const Node& node : config.nodes) {
@@ -126,6 +153,7 @@ void translate_nodes(const Config& config, Translation& out) {
     out.settings.node_settings.push_back(translate_node(node, std::move(name), out.findings));
   }
   out.settings.nodes = std::ssize(config.nodes);
+  merge_port_mappings(out);
 }
 
 // The subnets and the proxy mode are part of kubeadm's documents.

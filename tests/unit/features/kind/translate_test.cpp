@@ -161,6 +161,28 @@ TEST_CASE("ports and mounts have kind's defaults") {
                                              {"/b", "/data/b", true}});
 }
 
+TEST_CASE("the mappings of one port for both IP families become one") {
+  const auto ports = [](const char* first, const char* second) {
+    const std::string port = "{containerPort: 80, hostPort: 8080, listenAddress: '";
+    return translated(fmt::format("nodes: [{{extraPortMappings: [{0}{1}'}}, {0}{2}'}}]}}]", port,
+                                  first, second))
+        .settings.of_node(1)
+        .ports;
+  };
+  using Ports = std::vector<localcluster::PortMapping>;
+  CHECK(ports("127.0.0.1", "::1") == Ports{{"127.0.0.1", 8080, 80}});
+  CHECK(ports("::1", "0.0.0.0") == Ports{{"0.0.0.0", 8080, 80}});
+  CHECK(ports("", "::1") == Ports{{"0.0.0.0", 8080, 80}});
+  CHECK(ports("::1", "127.0.0.2").size() == 2);
+}
+
+TEST_CASE("the usual issuer and keys of ServiceAccount tokens are accepted") {
+  CHECK(translated(
+            api_server("{service-account-issuer: \"https://kubernetes.default.svc.cluster.local\", "
+                       "service-account-signing-key-file: /etc/kubernetes/pki/sa.key}"))
+            .warnings.empty());
+}
+
 TEST_CASE("a file of the API server is found through its volume and the node's mount") {
   const HostDirectory host;
   const std::string fields =
@@ -253,6 +275,15 @@ TEST_CASE("a setting without effect gets one warning") {
       {api_server("{max-mutating-requests-inflight: \"800\"}"), "inflight"},
       {patch("ClusterConfiguration", "controllerManager: {extraArgs: {concurrent-gc-syncs: 50}}"),
        "concurrent-gc-syncs"},
+      {patch("ClusterConfiguration",
+             "controllerManager: {extraArgs: {terminated-pod-gc-threshold: 9}}"),
+       "gc-threshold"},
+      {patch("ClusterConfiguration",
+             "controllerManager: {extraArgs: {cluster-signing-duration: 1h}}"),
+       "signing-duration"},
+      {"containerdConfigPatches: "
+       "['plugins.\"io.containerd.grpc.v1.cri\".containerd.disable_snapshot_annotations = false']",
+       "disable_snapshot_annotations"},
       {patch("KubeProxyConfiguration", "conntrack: {min: 1}"), "conntrack.min"},
       {patch("ClusterConfiguration", "apiVersion: kubeadm.k8s.io/v1beta2, x: y"), "v1beta2"},
       {"nodes: [{image: 'kindest/node:v1.36.0'}]\n" +
@@ -283,6 +314,15 @@ TEST_CASE("what is invalid or cannot be followed is refused by name") {
       {"nodes: [{extraPortMappings: [{containerPort: 1, protocol: SCTP}]}]", "protocol"},
       {"nodes: [{extraPortMappings: [{containerPort: 1, hostPort: 65536}]}]", "hostPort"},
       {"nodes: [{extraPortMappings: [{containerPort: 1, listenAddress: '::'}]}]", "listenAddress"},
+      {"nodes: [{extraPortMappings: [{containerPort: 1, hostPort: 9}, {containerPort: 2, hostPort: "
+       "9, listenAddress: '::1'}]}]",
+       "another mapping"},
+      {"nodes: [{extraPortMappings: &p [{containerPort: 1, hostPort: 9}]}, {extraPortMappings: "
+       "*p}]",
+       "another mapping"},
+      {"nodes: [{image: 'kindest/node:latest'}]", "--image kindest/node:v1."},
+      {api_server("{service-account-issuer: other}"),
+       "only https://kubernetes.default.svc.cluster.local"},
       {"nodes: [{extraMounts: [{hostPath: /a, containerPath: /a, propagation: Bidirectional}]}]",
        "propagation"},
       {"nodes: [{extraMounts: [{hostPath: /, containerPath: /host}]}]", "extraMounts /host"},
