@@ -9,6 +9,7 @@
 #include "node_images.hpp"
 #include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/features/localcluster/contexts.hpp"
+#include "skiff/features/localcluster/default_save.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -171,8 +172,11 @@ Result<int> create_cluster_main(Invocation& call) {
   if (contains(cluster_names(), name))
     return bad_request(
         fmt::format("node(s) already exist for a cluster with the name \"{}\"", name));
+  std::optional<api::Release> release;
+  if (std::ranges::all_of(config.nodes, [](const Node& node) { return node.image.empty(); }))
+    release = localcluster::release_of_default_save(name);
   SKIFF_TRY(localcluster::ClusterDescription description,
-            translate(std::move(config), {}, ports_of_engine()));
+            translate(std::move(config), release, ports_of_engine()));
   print_err("Creating cluster \"{}\" ...\n", name);
   SKIFF_CHECK(localcluster::create_cluster(std::move(description), kubeconfig, wait, stderr));
   SKIFF_CHECK(set_context(name, kubeconfig));  // skiff up only warns if it cannot

@@ -238,3 +238,51 @@ def test_several_control_plane_nodes_are_servers():
     api.create(busybox_pod("after"))
     assert api.wait_ready("after")["spec"]["nodeName"] == "kind-worker"
     assert "3 control plane nodes" in user.refused("up kind --nodes 2")
+    assert "3 control plane nodes" in user.refused("save kind")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_start_that_the_server_refuses_changes_nothing():
+    user = KindUser()
+    user.kind("create cluster --image kindest/node:v1.31.9")
+    user.skiff("stop kind")
+    before = (user.clusters / "kind/cluster.yaml").read_text()
+    assert "one version at a time" in user.refused("up kind --emulated-version 1.33")
+    assert (user.clusters / "kind/cluster.yaml").read_text() == before
+    user.skiff("up kind")
+    assert user.kind_api("kind").expect(200, "GET", "/version")["minor"] == "31"
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_name_of_a_node_selects_its_cluster():
+    user = KindUser()
+    user.kind("create cluster --name six")
+    user.skiff("up hub")
+    shell = "node shell six-control-plane"
+    assert user.skiff(f"{shell} -- hostname").stdout == "six-control-plane\n"
+    assert "has no node" in user.refused(f"{shell} --cluster hub -- hostname")
+    user.skiff("clone six copy")
+    user.skiff("up hub")
+    assert "pass --cluster with one of: copy six" in user.refused(f"{shell} -- hostname")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_range_with_the_addresses_of_nodes_is_refused():
+    user = KindUser()
+    for fields in "podSubnet: 10.0.0.0/8", "serviceSubnet: 10.41.8.0/24", "ipFamily: ipv6, podSubnet: 'fd00:41::/56'":
+        said = user.kind_refused("create cluster --config -", input=f"{HEAD}networking: {{{fields}}}")
+        assert "which is for the nodes of local clusters" in said
+    assert not user.listed()
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_mount_puts_a_file_into_a_read_only_directory():
+    user = KindUser()
+    user.write("tool", "#!/bin/sh\necho mounted", 0o755)
+    mount = "{hostPath: tool, containerPath: /usr/local/bin/tool}"
+    user.kind("create cluster --config -", input=f"{HEAD}nodes: [{{extraMounts: [{mount}]}}]")
+    assert user.skiff("node shell kind-control-plane -- tool").stdout == "mounted\n"

@@ -113,8 +113,7 @@ def test_a_shell_replaces_docker_exec_and_cp(user):
         user,
         f"""kind export kubeconfig
         for node in $(kind get nodes); do
-          skiff node shell "$node" -- mkdir -p /data
-          skiff node shell "$node" -- tee /data/file <file >/dev/null
+          skiff node shell "$node" -- install -D /dev/stdin /data/file <file
         done
         skiff node shell {NODE} -- cat /data/file""",
     )

@@ -1,6 +1,7 @@
 """Named saves: docs/guides/save-and-clone.md, without root."""
 import json
 import os
+import shutil
 import socket
 
 import pytest
@@ -125,12 +126,74 @@ def test_what_does_not_fit_the_save_is_refused(user):
 
 @pytest.mark.full
 def test_kind_starts_from_a_save_of_skiff_up(user):
-    done = user.kind("create cluster", env={**user.env, "SKIFF_FROM_SAVE": "base"})
+    config = KIND % "nodes: [{}, {role: worker}]"
+    done = user.kind("create cluster --config -", input=config, env={**user.env, "SKIFF_FROM_SAVE": "base"})
     assert done.stdout == "" and "keep their names from the save: node-1" in done.stderr
-    assert read(user.kind_api("kind")) == "first"
-    assert user.kind("get nodes").stdout == "node-1\n"
-    user.kind_api("kind").wait_rollout("deployment", "coredns", namespace="kube-system")
+    assert "node-1 keeps its taints from the save" in done.stderr
+    assert "original: --address, --network, --mounts, --allow-host-ports, --share-home." in done.stderr
+    api = user.kind_api("kind")
+    assert read(api) == "first"
+    assert user.kind("get nodes").stdout == "node-1\nkind-worker\n"
+    api.wait_rollout("deployment", "coredns", namespace="kube-system")
+    api.expect(404, "GET", "/api/v1/namespaces/kube-public/configmaps/local-registry-hosting")
+    api.create(claim("new"))
+    assert api.get("pvc", "new")["spec"]["storageClassName"] == "standard"
     user.kind("delete cluster")
+
+
+RICH = """
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+networking: {ipFamily: dual}
+nodes:
+- labels: {ingress-ready: "true"}
+  extraPortMappings:
+  - {containerPort: 30001, hostPort: 30001, listenAddress: 127.0.0.1}
+  - {containerPort: 30001, hostPort: 30001, listenAddress: "::1"}
+kubeadmConfigPatches:
+- "{kind: KubeletConfiguration, maxPods: 200}"
+- "{kind: ClusterConfiguration, apiVersion: kubeadm.k8s.io/v1beta4}"
+- |
+  kind: ClusterConfiguration
+  apiVersion: kubeadm.k8s.io/v1beta3
+  apiServer: {extraArgs: {audit-log-path: /var/log/audit.log}}
+"""
+
+
+@pytest.mark.full
+def test_the_defaults_of_kind_do_not_replace_the_settings_of_a_save():
+    user = KindUser(12366)
+    user.write("rich.yaml", RICH)
+    user.kind("create cluster --config rich.yaml --image kindest/node:v1.33.0")
+    user.skiff("save kind --as rich --keep")
+    user.kind("delete cluster")
+    lost = "--audit-log-path, port mappings, the kubelet's maxPods"
+    assert "the kubelet's maxPods" in user.skiff("cache export cache.tar").stdout
+    assert "run skiff cache import" in user.refused("up --from cache.tar")
+    env = {**user.env, "SKIFF_FROM_SAVE": "rich"}
+    said = user.kind("create cluster", env=env).stderr
+    assert f"original: {lost}." in said and "IP family from the save: dual" in said
+    assert user.kind_api("kind").get("node", "kind-control-plane")["metadata"]["labels"]["ingress-ready"] == "true"
+    user.kind("delete cluster")
+    for program, line in (user.kind, "create cluster --config rich.yaml"), (user.skiff, "up -f rich.yaml"):
+        done = program(line, env=env)
+        assert "of the original" not in done.stdout + done.stderr
+        assert settings(user, "kind")["nodeSettings"][0]["flags"] == ["--audit-log-path=/var/log/audit.log"]
+        user.kind("delete cluster")
+
+
+@pytest.mark.full
+def test_layers_that_the_cache_has_lost_are_reported():
+    user = LocalUser(12367)
+    user.skiff("up seed")
+    user.load()
+    user.skiff("save seed --as base --keep")
+    user.skiff("down seed")
+    assert user.skiff("cache export whole.tar").stderr == ""
+    shutil.rmtree(user.clusters / ".image-cache")
+    for line in "up --from base", "reset default", "saves export base base.skiff", "cache export cache.tar":
+        assert "the image cache has lost" in user.skiff(line).stderr, line
+    user.skiff("down default")
 
 
 @pytest.mark.full

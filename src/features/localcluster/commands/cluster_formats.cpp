@@ -2,7 +2,7 @@
 
 #include "nodes/node_config.hpp"
 #include "nodes/node_readiness.hpp"
-#include "skiff/api/emulation.hpp"
+#include "skiff/features/localcluster/default_save.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/program/cmdutil/config_files.hpp"
 #include "skiff/program/feature/feature.hpp"
@@ -72,13 +72,20 @@ Result<void> load_foreign_file(UpArguments& a, const ClusterFileFormat& format,
                                std::string_view text, bool has_name_argument) {
   ClusterFileFormat::Overrides overrides;
   if (has_name_argument) overrides.name = a.name;
-  SKIFF_TRY(const auto flags, server::list_server_flags(a.values.server_flags));
-  for (const cmdutil::Flags::Setting& flag : flags) {
-    if (flag.name != "emulated-version") continue;
-    SKIFF_TRY(overrides.release, api::parse_release(flag.value));
-  }
+  overrides.release = emulated_release(a.values.server_flags);
   SKIFF_TRY(ClusterDescription description, annotate(format.describe(text, overrides), a.file));
+  a.name = description.name;
+  if (!emulated_release(description.settings.server_flags)) {
+    overrides.release = release_of_source(a);
+    if (overrides.release) {
+      SKIFF_TRY(description, annotate(format.describe(text, overrides), a.file));
+    }
+  }
   return add_description(a, std::move(description));
+}
+
+std::optional<api::Release> release_of_default_save(const std::string& cluster) {
+  return release_of_source({.name = cluster});
 }
 
 Result<void> create_cluster(ClusterDescription description, const std::string& kubeconfig,

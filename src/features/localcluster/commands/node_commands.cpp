@@ -36,8 +36,30 @@ constexpr const char* kConnectUsage =
     "cluster.\n";
 constexpr Duration kNodeTimeout = 60s;
 
-Result<LocalCluster> running_cluster(const cmdutil::ClusterSelector& selector) {
-  SKIFF_TRY(const LocalCluster cluster, select_local(selector));
+bool has_named_node(const LocalCluster& cluster, const std::string& node) {
+  const Result<LocalClusterSettings> settings = cluster.settings();
+  const std::int64_t number = settings ? settings->number_of_node(node) : 0;
+  return number >= 1 && number <= settings->nodes;
+}
+
+// Unlike node-1, a name such as kind's tells the cluster. The current one is tried first.
+Result<LocalCluster> cluster_of_node(const cmdutil::ClusterSelector& selector,
+                                     const std::string& node) {
+  Result<LocalCluster> selected = select_local(selector);
+  if (!selector.cluster.empty() || !selector.context.empty() || !selector.kubeconfig.empty() ||
+      node_number(node) != 0 || (selected && has_named_node(*selected, node)))
+    return selected;
+  std::vector<LocalCluster> found = LocalCluster::all();
+  std::erase_if(found, [&](const LocalCluster& one) { return !has_named_node(one, node); });
+  if (found.empty()) return selected;
+  if (found.size() == 1) return found.front();
+  std::string message = "several clusters have the node " + node + "; pass --cluster with one of:";
+  for (const LocalCluster& one : found) message += " " + one.name();
+  return bad_request(message);
+}
+
+Result<LocalCluster> running_cluster(Result<LocalCluster> selected) {
+  SKIFF_TRY(const LocalCluster cluster, std::move(selected));
   SKIFF_CHECK(cluster.become_owner());
   SKIFF_CHECK(cluster.require_running());
   return cluster;
@@ -197,12 +219,13 @@ Result<int> node_main(cmdutil::CommandLine& line) {
                 kNodeUsage, {{"stop", {1}, {"force"}}, {"start", {1}, {"wait"}}, {"shell", {1}}}));
   const std::string& verb = words[0];
   if (!command.empty() && verb != "shell") return line.usage_error();
-  SKIFF_TRY(const LocalCluster cluster, running_cluster(selector));
+  SKIFF_TRY(const LocalCluster cluster, running_cluster(cluster_of_node(selector, words[1])));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   const std::int64_t number = settings.number_of_node(words[1]);
   if (number < 1 || number > settings.nodes) {
     return bad_request("the cluster \"" + cluster.name() + "\" has no node \"" + words[1] +
-                       "\"; its last node is " + settings.name_of_node(settings.nodes));
+                       "\"; its last node is " + settings.name_of_node(settings.nodes) +
+                       ", and --cluster selects another cluster");
   }
   const std::string node = settings.name_of_node(number);
   if (verb == "shell") return run_node_shell(cluster, node, std::move(command));
@@ -220,7 +243,7 @@ Result<int> connect_main(cmdutil::CommandLine& line) {
   if (!words.empty()) {
     return bad_request("unexpected argument \"" + words[0] + "\"; put -- before a command");
   }
-  SKIFF_TRY(const LocalCluster cluster, running_cluster(selector));
+  SKIFF_TRY(const LocalCluster cluster, running_cluster(select_local(selector)));
   SKIFF_CHECK(enter_namespaces(cluster, node_name(1), {"net"}));
   SKIFF_CHECK(use_cluster_dns(cluster));
   return execute(std::move(command));

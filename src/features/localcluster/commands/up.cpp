@@ -12,6 +12,7 @@
 #include "cluster/environment.hpp"
 #include "cluster/named_save.hpp"
 #include "cluster/operations.hpp"
+#include "cluster/registry_hosting.hpp"
 #include "commands/commands.hpp"
 #include "commands/dns_deployment.hpp"
 #include "commands/up_arguments.hpp"
@@ -178,20 +179,18 @@ Task<Result<void>> remove_node(Env env, LocalCluster cluster, client::HttpClient
   co_return remove_cluster_files(cluster.file(directory));
 }
 
-// Tells tools such as Tilt where to push images (KEP-1755).
 Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t port) {
   const Value hosting =
       Value::object({{"host", fmt::format("localhost:{}", port)},
                      {"hostFromClusterNetwork", fmt::format("{}:{}", kHostName, port)}});
   api::Document<api::corev1::ConfigMap> map;
-  map.edit().metadata().set_name("local-registry-hosting");
+  map.edit().metadata().set_name(kHostingName);
   map.edit().data().set("localRegistryHosting.v1", api::to_yaml(hosting));
-  const client::Ref ref =
-      client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
+  const client::Ref ref = client::resources::kConfigMaps.at(kHostingNamespace, kHostingName);
   // A conflict means that the user has pointed the ConfigMap at another registry.
   co_return ignore_error(Code::conflict,
                          co_await client->patch(ref, api::PatchType::apply, map.json(),
-                                                {.field_manager = "skiff-up"}));
+                                                {.field_manager = kHostingManager}));
 }
 
 // Manifests for kind and minikube name their class. A class that the user has defined is kept.

@@ -6,11 +6,13 @@
 
 #include "cluster/named_save.hpp"
 #include "commands/cluster_formats.hpp"
+#include "network/cluster_network.hpp"
 #include "nodes/host_files.hpp"
 #include "nodes/node_config.hpp"
 #include "nodes/node_readiness.hpp"
 #include "nodes/node_settings.hpp"
 #include "ports/host_ports.hpp"
+#include "skiff/api/emulation.hpp"
 #include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/namespace_init.hpp"
 #include "skiff/lib/base/files.hpp"
@@ -371,11 +373,22 @@ Result<std::string> ip_family_of(const std::vector<std::string>& flags) {
   return std::string(pods.size() > 1 ? "dual" : pods.front().address.v6 ? "ipv6" : "ipv4");
 }
 
+std::optional<api::Release> emulated_release(const std::vector<std::string>& flags) {
+  for (std::string_view flag : flags) {
+    if (next_token(flag, '=') != "--emulated-version") continue;
+    if (const Result<api::Release> release = api::parse_release(flag)) return *release;
+  }
+  return std::nullopt;
+}
+
+Result<std::string> save_to_start_from(const LocalCluster& cluster, const UpArguments& requested) {
+  if (requested.given.contains("from") || cluster.exists()) return requested.from;
+  return parse_save_source(cmdutil::getenv_or_empty("SKIFF_FROM_SAVE"));
+}
+
 Result<int> run_up(UpArguments requested) {
   SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(requested.name));
-  if (!requested.given.contains("from") && !cluster.exists()) {
-    SKIFF_TRY(requested.from, parse_save_source(cmdutil::getenv_or_empty("SKIFF_FROM_SAVE")));
-  }
+  SKIFF_TRY(requested.from, save_to_start_from(cluster, requested));
   if (!requested.from.empty()) return start_from_save(std::move(requested));
   if (requested.allow_host_paths) return bad_request("--allow-host-paths needs --from");
   return bring_up(requested);
@@ -460,6 +473,7 @@ Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
   SKIFF_CHECK(choose_ip_family(s, cluster.exists() ? &before : nullptr, requested.ip_family));
   SKIFF_CHECK(check_server_flags(s.server_flags));
+  if (!cluster.exists()) SKIFF_CHECK(check_ranges_avoid_nodes(s));
   if (cluster.supervisor() == 0) {
     SKIFF_CHECK(check_ports(s, requested));
     for (const unsigned port : unavailable_ports(cluster, s.address)) {

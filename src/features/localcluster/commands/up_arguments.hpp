@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "cluster/operations.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "supervisor/supervisor.hpp"
@@ -48,6 +49,15 @@ Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
 
 // The value of --ip-family that describes the pods of a cluster with these server flags.
 Result<std::string> ip_family_of(const std::vector<std::string>& flags);
+
+// The release that --emulated-version among these server flags names.
+std::optional<api::Release> emulated_release(const std::vector<std::string>& flags);
+
+// The value of --from or, for a new cluster, that of $SKIFF_FROM_SAVE; "": none.
+Result<std::string> save_to_start_from(const LocalCluster& cluster, const UpArguments& requested);
+
+// As release_of_default_save(), but --from counts too. In saves/start_from_save.cpp.
+std::optional<api::Release> release_of_source(const UpArguments& requested);
 
 // Acts as `skiff up`: start_from_save() if --from or $SKIFF_FROM_SAVE applies, and else bring_up().
 Result<int> run_up(UpArguments requested);

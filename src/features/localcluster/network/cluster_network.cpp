@@ -92,6 +92,26 @@ IpAddress ClusterNetwork::address(int offset) const {
   return v6 ? ipv6_form(ipv4) : ipv4;
 }
 
+Result<void> check_ranges_avoid_nodes(const LocalClusterSettings& settings) {
+  SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));
+  const daemon::ClusterSettings& cluster = options.node.cluster;
+  const Prefix ipv4 = *Prefix::parse(wellknown::kLocalNetworks);
+  const Prefix ipv6{ipv6_form(ipv4.address), 56};
+  // A CNI plugin may use only a part of the range.
+  const netlink::Ranges pods = cluster.uses_cni() ? netlink::Ranges() : cluster.cluster_cidr;
+  for (const auto& [what, ranges] :
+       {std::pair("pod", pods), std::pair("Service", cluster.service_cidr)}) {
+    for (const Prefix& range : ranges.list) {
+      const Prefix& nodes = range.address.v6 ? ipv6 : ipv4;
+      if (!range.contains(nodes.address) && !nodes.contains(range.address)) continue;
+      return bad_request(fmt::format(
+          "the {} range {} overlaps {}, which is for the nodes of local clusters; choose another",
+          what, range.to_string(), nodes.to_string()));
+    }
+  }
+  return {};
+}
+
 Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSettings& settings,
                                const std::vector<std::string>& directories) {
   SKIFF_TRY(const auto options, server::parse_server_options(settings.server_flags));

@@ -57,6 +57,9 @@ struct ClusterNetwork {
   }
 };
 
+// Fails with bad_request if the pod or Service range has addresses that nodes may get.
+Result<void> check_ranges_avoid_nodes(const LocalClusterSettings& settings);
+
 // Chooses the addresses of `cluster`, which stay its own while the result is open. `directories`
 // contain the other clusters. Blocks. Call it once, before the first fork.
 Result<UniqueFd> claim_network(const LocalCluster& cluster, const LocalClusterSettings& settings,

@@ -101,7 +101,9 @@ Task<Result<void>> NodeWaiter::wait(std::int64_t first, std::int64_t last, NodeS
     }
     const bool ended = cluster_.supervisor() == 0;
     const StartLog logged(cluster_.file("log"), log_offset_, node_name(first));
-    if (ended || logged.node_exited) {
+    // The supervisor ends with the first node. Until then, callers would take the cluster for a
+    // running one, and keep the settings with which it has failed.
+    if (ended || (logged.node_exited && first != 1)) {
       co_return unavailable(
           fmt::format("{} failed to start: {}", ended ? "the cluster" : node, logged.cause()));
     }

@@ -20,6 +20,7 @@
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/program/cmdutil/local_user.hpp"
+#include "skiff/program/cmdutil/paths.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -51,7 +52,13 @@ Result<void> stage_cache_with(const std::vector<NamedSave>& saves, const runtime
   for (const NamedSave& save : saves) {
     SKIFF_TRY(const ClusterLock lock, save.lock_existing());
     SKIFF_TRY(SavedCluster saved, stage_named(save, staging));
-    saved.settings = settings_without_access(saved.settings).settings;
+    report_lost_layers(saved, cache);
+    const CopiedSettings copy = settings_without_access(saved.settings);
+    saved.settings = copy.settings;
+    if (!copy.omitted.empty()) {  // a cluster that starts from the file cannot tell
+      print_out("In the file, the save \"{}\" does not have these flags of the original: {}.\n",
+                save.name(), join(copy.omitted, ", "));
+    }
     const std::string path = fmt::format("{}/{}{}", directory, kSaveNote, save.name());
     SKIFF_CHECK(annotate(write_save_file(saved, path), "the save " + save.name()));
     SKIFF_CHECK(remove_cluster_files(staging.file(kStagedCluster)));
@@ -162,6 +169,24 @@ Result<void> import_cache(const runtime::ImageCache& cache, const std::string& p
                          fmt::format("{}: the save {}", path, name)));
   }
   return {};
+}
+
+void report_lost_layers(const SavedCluster& saved, const runtime::ImageCache& cache) {
+  const Result<std::vector<std::string>> stores = stores_in(saved.directory);
+  if (!saved.settings.image_cache || !stores) return;
+  std::set<std::string> lost;
+  for (const std::string& store : *stores) {
+    Result<std::set<std::string>> layers = runtime::layers_of_store(store);
+    if (layers) lost.merge(*layers);
+  }
+  std::erase_if(lost, [&](const std::string& id) {
+    return cmdutil::path_exists(cache.root() + "/layers/" + id);
+  });
+  if (lost.empty()) return;
+  print_err(
+      "warning: the image cache has lost {} layer{} of the save of {}; nodes pull those images "
+      "again, and you must load the others again\n",
+      lost.size(), lost.size() == 1 ? "" : "s", format_time(saved.time));
 }
 
 Result<void> copy_cached_layers(const runtime::ImageCache& cache, const std::string& directory) {

@@ -23,6 +23,11 @@ Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
   if (!file) return errno_error(errno, "failed to open the file");
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
   const auto admit = [&, rootless = ::geteuid() != 0](sys::TreeEntry& entry) -> Result<bool> {
+    if (entry.path == "layers" || entry.path == "checksums") {
+      return bad_request(
+          "the file is from skiff cache export; run skiff cache import, and then name one of its "
+          "saves");
+    }
     SKIFF_CHECK(check_portable(entry, directory));
     if (trust == FileTrust::untrusted && is_node_system_file(entry.path)) return false;
     const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
@@ -75,6 +80,7 @@ Result<void> write_save_file(SavedCluster& saved, const std::string& path) {
 
 Result<void> export_staged(SavedCluster saved, const std::string& path,
                            const runtime::ImageCache& cache) {
+  report_lost_layers(saved, cache);
   if (saved.settings.image_cache) SKIFF_CHECK(copy_cached_layers(cache, saved.directory));
   CopiedSettings copy = portable_settings(saved.settings);
   withhold_unshared(saved.settings, copy.settings);

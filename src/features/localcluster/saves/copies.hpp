@@ -31,6 +31,9 @@ Result<void> write_save_file(SavedCluster& saved, const std::string& path);
 Result<void> export_staged(SavedCluster saved, const std::string& path,
                            const runtime::ImageCache& cache);
 
+// Prints a warning if the save lists layers that `cache` has lost, as when it was deleted.
+void report_lost_layers(const SavedCluster& saved, const runtime::ImageCache& cache);
+
 void report_omitted(std::FILE* out, const std::vector<std::string>& flags);
 
 // Gives `settings` the user and the home directory of the caller.

@@ -1,5 +1,7 @@
 #include "saves/copy_settings.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <set>
 
@@ -24,6 +26,7 @@ constexpr std::string_view kPortableFlags[] = {
     "--node-label", "--node-taint", "--pod-network", "--proxy-mode", "--service-cidr",
     "--service-node-port-range", "--sim-nodes", "--snapshot-retention", "--snapshot-schedule"};
 // clang-format on
+constexpr const char* kPortMappings = "port mappings";
 constexpr std::string_view kGuard = "--node-pod-security=";
 
 // Copies the settings that the API's state depends on.
@@ -71,6 +74,21 @@ std::set<std::string> withdrawn_path_flags(const Settings& current, const Settin
 
 }  // namespace
 
+std::set<std::string> names_of_node_settings(const Settings& settings) {
+  std::set<std::string> out;
+  for (const NodeSettings& node : settings.node_settings) {
+    for (const std::string& flag : node.flags) out.insert(flag.substr(0, flag.find('=')));
+    for (const auto& [field, value] : node.kubelet.members())
+      out.insert(fmt::format("the kubelet's {}", field));
+    for (const NodeMount& mount : node.mounts) out.insert("the mount at " + mount.target);
+    if (!node.ports.empty()) out.insert(kPortMappings);
+    if (!node.registries.empty()) out.insert("registry settings");
+  }
+  if (settings.conventions.search_domains) out.insert("DNS search domains");
+  out.erase("--node-taint");  // the Node has the taints
+  return out;
+}
+
 CopiedSettings settings_for_clone(const Settings& original) {
   const Settings defaults;
   CopiedSettings copy{original, {}};
@@ -94,7 +112,7 @@ CopiedSettings settings_for_clone(const Settings& original) {
     logs += std::erase_if(node.flags, is_log);
   }
   if (logs != 0) copy.omitted.emplace_back("--audit-log-path");
-  if (mappings != 0) copy.omitted.emplace_back("port mappings");
+  if (mappings != 0) copy.omitted.emplace_back(kPortMappings);
   omit_server_flags(copy, [](const std::string& name) {
     return std::ranges::count(kFlagsOfOneCluster, name) != 0;
   });
@@ -109,12 +127,7 @@ CopiedSettings portable_settings(const Settings& original) {
   copy.settings.logins = false;
   copy.settings.image_cache = false;  // the unpacked layers of a file cannot be verified
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
-  const auto has_own_settings = [](const NodeSettings& node) {
-    return !node.flags.empty() || !node.mounts.empty() || !node.kubelet.empty() ||
-           !node.registries.empty();
-  };
-  if (std::ranges::any_of(cloned.node_settings, has_own_settings))
-    copy.omitted.emplace_back("settings of single nodes");
+  std::ranges::copy(names_of_node_settings(cloned), std::back_inserter(copy.omitted));
   if (!cloned.allow_host_ports.empty()) copy.omitted.emplace_back("--allow-host-ports");
   omit_server_flags(
       copy, [](const std::string& name) { return std::ranges::count(kPortableFlags, name) == 0; });

@@ -1,6 +1,7 @@
 // The settings that a copy of a local cluster takes over from the original. No I/O.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -12,6 +13,9 @@ struct CopiedSettings {
   LocalClusterSettings settings;
   std::vector<std::string> omitted;  // flags of the original, without their values
 };
+
+// What the file of another tool has set for single nodes, named as in CopiedSettings::omitted.
+std::set<std::string> names_of_node_settings(const LocalClusterSettings& settings);
 
 // For a copy beside the original: without the original's host ports, output files and tokens.
 CopiedSettings settings_for_clone(const LocalClusterSettings& original);

@@ -196,6 +196,7 @@ Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const St
     source = save.state_directory();
   }
   SKIFF_TRY(const SavedCluster saved, SavedCluster::read(source));
+  report_lost_layers(saved, image_cache_of(cluster));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved.restore_files(staged));
@@ -274,6 +275,7 @@ Result<InstalledCluster> create_clone(const std::optional<LocalCluster>& source,
                                    ? stage_copy_of(*source, staging, a)
                                    : stage_file(a.names[0], staging, real_directory(target), trust);
   if (!saved) return annotate(saved.error(), a.names[0]);
+  if (source) report_lost_layers(*saved, image_cache_of(*source));
   if (source && saved->settings.image_cache &&
       image_cache_of(*source).root() != image_cache_of(target).root()) {
     SKIFF_CHECK(copy_cached_layers(image_cache_of(*source), saved->directory));

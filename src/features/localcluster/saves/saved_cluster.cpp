@@ -218,6 +218,10 @@ Result<void> check_can_be_saved(const LocalCluster& cluster, const LocalClusterS
         "the cluster has its own encryption keys, but a save holds Secrets in the clear; use skiff "
         "snapshot save");
   }
+  if (settings.servers() > 1) {
+    return bad_request(fmt::format("the cluster has {} control plane nodes, but a save is for one",
+                                   settings.servers()));
+  }
   const bool uses_raft = daemon::NodeRecord::read(cluster.file("node-1")).datastore == "raft";
   if (options.membership.uses_sqlite() && !options.membership.cluster_init && !uses_raft) return {};
   return bad_request(

@@ -4,12 +4,15 @@
 #include <filesystem>
 #include <set>
 
+#include "cluster/registry_hosting.hpp"
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/coordination.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/storage.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/pod_security.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/virtual_node.hpp"
@@ -54,6 +57,35 @@ corev1::PodTemplateSpec pod_template_of(api::batchv1::CronJob job) {
   return job.spec().job_template().spec().template_();
 }
 
+void remove_registry_hosting(backup::ClusterState& state) {
+  backup::filter_objects(state, corev1::ConfigMap::kResource, [](const api::Value& object) {
+    const corev1::ConfigMap map(object);
+    if (map.key().ns != kHostingNamespace || map.name() != kHostingName) return true;
+    const api::Value& managers = map.metadata().json()["managedFields"];
+    return managers.size() != 1 ||
+           managers[std::size_t{0}]["manager"] != api::Value(kHostingManager);
+  });
+}
+
+void make_standard_default(backup::ClusterState& state) {
+  using api::storagev1::StorageClass;
+  constexpr std::string_view kDefault = api::kDefaultStorageClassAnnotations[0];
+  std::map<std::string, std::string> marks;
+  std::set<std::string> provisioners;
+  backup::edit_objects<StorageClass>(state, [&](const api::Document<StorageClass>& one) {
+    if (one->name() != "standard" && one->name() != "local-path") return;
+    marks[one->name()] = one->annotations()[kDefault];
+    provisioners.insert(one->provisioner());
+  });
+  const decltype(marks) of_skiff_up = {{"local-path", "true"}, {"standard", ""}};
+  if (marks != of_skiff_up || provisioners.size() != 1) return;
+  backup::edit_objects<StorageClass>(state, [&](api::Document<StorageClass>& one) {
+    if (!marks.contains(one->name())) return;
+    const char* mark = one->name() == "standard" ? "true" : "false";
+    one.edit().metadata().annotations().set(kDefault, mark);
+  });
+}
+
 }  // namespace
 
 void relocate_objects(backup::ClusterState& state, const std::string& from, const std::string& to) {
@@ -74,6 +106,24 @@ void relocate_objects(backup::ClusterState& state, const std::string& from, cons
     }
     if (copied != 0) backup::set_value(record, changed.append(value, copied));
   }
+}
+
+void apply_conventions(backup::ClusterState& state, const ClusterConventions& conventions) {
+  if (!conventions.context.empty()) remove_registry_hosting(state);
+  if (conventions.standard_is_default) make_standard_default(state);
+}
+
+std::vector<std::string> missing_taints(backup::ClusterState& state, const std::string& node,
+                                        std::vector<std::string> taints) {
+  backup::edit_objects<corev1::Node>(state, [&](const api::Document<corev1::Node>& one) {
+    if (one->name() != node) return;
+    for (const auto taint : one->spec().taints()) {
+      const std::string effect = ":" + taint.effect().str();
+      std::erase(taints, taint.key() + "=" + taint.value() + effect);
+      if (taint.value().empty()) std::erase(taints, taint.key() + effect);
+    }
+  });
+  return taints;
 }
 
 PodNames mark_as_restarted(backup::ClusterState& state, const LocalClusterSettings& settings,

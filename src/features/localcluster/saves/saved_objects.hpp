@@ -14,6 +14,14 @@ namespace skiff::localcluster {
 // that mount a kubelet's directory, would otherwise lead to the files of the original.
 void relocate_objects(backup::ClusterState& state, const std::string& from, const std::string& to);
 
+// Undoes what skiff up has added to the original, and a new cluster with these conventions would
+// lack. What the user has changed since is kept.
+void apply_conventions(backup::ClusterState& state, const ClusterConventions& conventions);
+
+// Those of `taints`, each "KEY[=VALUE]:EFFECT", that the Node does not have.
+std::vector<std::string> missing_taints(backup::ClusterState& state, const std::string& node,
+                                        std::vector<std::string> taints);
+
 // "NAMESPACE/NAME" by UID.
 using PodNames = std::map<std::string, std::string>;
 

@@ -20,7 +20,12 @@ Result<void> keep_saved_ranges(const LocalClusterSettings& saved, UpArguments& r
   std::vector<std::string>& flags = requested.values.server_flags;
   SKIFF_TRY(const std::string family, ip_family_of(saved.server_flags));
   if (requested.has_default_ranges && requested.ip_family.empty()) {
-    SKIFF_TRY(requested.ip_family, ip_family_of(flags));
+    SKIFF_TRY(const std::string of_ranges, ip_family_of(flags));
+    if (of_ranges != "ipv4") {  // which is the default too
+      requested.ip_family = of_ranges;
+    } else if (family != of_ranges) {
+      print_err("warning: the cluster keeps its IP family from the save: {}\n", family);
+    }
   }
   if (!requested.ip_family.empty() && requested.ip_family != family)
     return bad_request(fmt::format("its IP family is {}, not {}", family, requested.ip_family));
@@ -65,15 +70,50 @@ Result<void> keep_saved_nodes(const LocalClusterSettings& saved, UpArguments& re
   return {};
 }
 
+// The file of another tool always sets the labels, even if it names none.
+void keep_saved_labels(const LocalClusterSettings& saved, LocalClusterSettings& wanted) {
+  if (wanted.node_settings.empty()) return;
+  for (const NodeLabel& label : saved.labels) {
+    const auto replaces_it = [&](const NodeLabel& given) {
+      return given.node == label.node && given.key == label.key;
+    };
+    if (std::ranges::none_of(wanted.labels, replaces_it)) wanted.labels.push_back(label);
+  }
+}
+
+// A node gets the taints of its flags only when it first registers. Adding one later could keep the
+// saved pods from their volumes.
+void report_unapplied_taints(SavedCluster& saved, const LocalClusterSettings& wanted) {
+  constexpr std::string_view kStart = "--node-taint=";
+  for (std::int64_t n = 1; n <= saved.settings.nodes; ++n) {
+    const std::string node = saved.settings.name_of_node(n);
+    std::vector<std::string> taints;
+    for (const auto* flags : {&wanted.server_flags, &wanted.of_node(n).flags}) {
+      for (const std::string_view flag : *flags) {
+        if (!flag.starts_with(kStart)) continue;
+        for (const auto taint : split_nonempty(flag.substr(kStart.size()), ","))
+          taints.emplace_back(taint);
+      }
+    }
+    if (!taints.empty()) taints = missing_taints(saved.state, node, std::move(taints));
+    if (taints.empty()) continue;
+    print_err("warning: {} keeps its taints from the save; kubectl taint can add {}\n", node,
+              join(taints, " "));
+  }
+}
+
 // The names of those `omitted` settings of the save that the user has not set now.
 std::vector<std::string> not_given_again(std::vector<std::string> omitted,
                                          const UpArguments& requested) {
-  std::erase_if(omitted, [&](const std::string& name) {
-    if (!name.starts_with("--")) return !requested.values.node_settings.empty();
-    const auto sets_it = [&](const std::string& flag) { return flag.starts_with(name + "="); };
-    return requested.given.contains(name.substr(2)) ||
-           std::ranges::any_of(requested.values.server_flags, sets_it);
-  });
+  const LocalClusterSettings& wanted = requested.values;
+  std::set<std::string> given = names_of_node_settings(wanted);
+  for (const std::string& flag : wanted.server_flags) given.insert(flag.substr(0, flag.find('=')));
+  for (const std::string& name : requested.given) given.insert("--" + name);
+  if (!wanted.node_settings.empty()) {  // the file of another tool gives these with their defaults
+    if (wanted.address == "127.0.0.1") given.erase("--address");
+    if (wanted.share_home == HomeSharing::none) given.erase("--share-home");
+  }
+  std::erase_if(omitted, [&](const std::string& name) { return given.contains(name); });
   return omitted;
 }
 
@@ -99,8 +139,11 @@ Result<void> adapt_to_request(SavedCluster& saved, const LocalCluster& target,
   adopt_settings(s);
   SKIFF_CHECK(keep_saved_ranges(s, requested));
   SKIFF_CHECK(keep_saved_nodes(s, requested));
+  keep_saved_labels(s, requested.values);
+  report_unapplied_taints(saved, requested.values);
   report_omitted(requested.output, not_given_again(copy.omitted, requested));
   move_state(saved, target);
+  apply_conventions(saved.state, requested.values.conventions);
   if (from_file && !requested.allow_host_paths)
     SKIFF_CHECK(restrict_to_baseline(saved, requested.output));
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, requested.values.server_flags));
@@ -126,11 +169,23 @@ Result<InstalledCluster> create_from_save(const LocalCluster& target, UpArgument
   SKIFF_TRY(SavedCluster saved, stage_source(requested, staging, target));
   print_to(requested.output, "Starting from {}, which was saved at {}.\n", requested.from,
            format_time(saved.time));
+  report_lost_layers(saved, image_cache_of(target));
   SKIFF_CHECK(adapt_to_request(saved, target, requested));
   return install_copy(saved, staging, target);
 }
 
 }  // namespace
+
+std::optional<api::Release> release_of_source(const UpArguments& requested) {
+  const Result<LocalCluster> target = LocalCluster::named(requested.name);
+  if (!target || target->exists()) return std::nullopt;
+  const Result<std::string> source = save_to_start_from(*target, requested);
+  if (!source) return std::nullopt;
+  const Result<NamedSave> save = NamedSave::named(*source, *target);
+  if (!save) return std::nullopt;
+  const Result<LocalClusterSettings> saved = LocalCluster::at(save->state_directory()).settings();
+  return saved ? emulated_release(saved->server_flags) : std::nullopt;
+}
 
 Result<int> start_from_save(UpArguments requested) {
   SKIFF_TRY(const LocalCluster target, LocalCluster::named(requested.name));
