@@ -25,6 +25,8 @@ tool-version:
 cluster: kind $(KIND)
 \t$(KIND) create cluster --name made
 \t$(KIND) delete cluster --name made
+nested:
+\t$(MAKE) cluster
 """
 
 
@@ -159,6 +161,7 @@ def test_a_makefile_that_installs_its_own_kind():
     assert failed.returncode == 1 and "did not use skiff as kind; if a Makefile" in failed.stderr
     (user.home / "kind").unlink()
     assert "skiff served as kind: cluster made" in user.skiff("kind -- make cluster KIND=kind -o kind").stderr
+    assert "cluster made" in user.skiff("kind -- make nested KIND=kind -o kind MAKE='make -o kind'").stderr
     assert not (user.home / "kind").exists()
     # For a path that no variable changes.
     script(
