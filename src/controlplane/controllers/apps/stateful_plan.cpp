@@ -232,15 +232,21 @@ void StatefulPlanner::roll_out() {
   const auto unavailable_from = [this](std::int64_t first) {
     return end_ - first - pods_.available().count(first, end_);
   };
-  const auto outdated = [this](std::int64_t count) {
-    return pods_.highest(std::max(start_, first_updated_), end_, static_cast<std::size_t>(count),
-                         &snapshot_.update.name);
+  const std::int64_t lowest = std::max(start_, first_updated_);
+  const auto outdated = [&](std::int64_t count) {
+    return pods_.highest(lowest, end_, static_cast<std::size_t>(count), &snapshot_.update.name);
   };
   const Value& limit = spec_.update_strategy().rolling_update().max_unavailable();
   if (limit.is_null()) {
     const std::vector<std::int64_t> next = outdated(1);
     if (!next.empty() && unavailable_from(next.front() + 1) == 0) remove(next.front());
     return;
+  }
+  // Replacing these pods costs no availability, and the update may be what repairs them. An ordered
+  // set has none here.
+  for (const std::int64_t ordinal :
+       pods_.highest_unavailable(lowest, end_, kStatefulSetBurst, &snapshot_.update.name)) {
+    remove(ordinal);
   }
   const auto allowed = std::max<std::int64_t>(1, int_or_percent(limit, replicas(), false, 1));
   auto left = std::min(allowed - unavailable_from(start_), kStatefulSetBurst);

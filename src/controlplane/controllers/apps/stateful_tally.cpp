@@ -4,6 +4,32 @@
 #include "burst.hpp"
 
 namespace skiff::controllers {
+namespace {
+
+void set_indexed(OrdinalsByRevision& index, corev1::Pod pod, std::int64_t ordinal, bool is_member) {
+  const auto& revision = pod.labels()[kRevisionLabel];
+  std::set<std::int64_t>& ordinals = index[revision];
+  set_member(ordinals, ordinal, is_member);
+  if (ordinals.empty()) index.erase(revision);
+}
+
+std::vector<std::int64_t> highest_ordinals(const OrdinalsByRevision& index, std::int64_t first,
+                                           std::int64_t end, std::size_t count,
+                                           const std::string* except_revision) {
+  std::vector<std::int64_t> found;
+  for (const auto& [revision, ordinals] : index) {
+    if (except_revision != nullptr && revision == *except_revision) continue;
+    auto at = std::make_reverse_iterator(ordinals.lower_bound(end));
+    for (std::size_t left = count; left > 0 && at != ordinals.rend() && *at >= first; --left) {
+      found.push_back(*at++);
+    }
+  }
+  std::ranges::sort(found, std::greater());
+  found.resize(std::min(found.size(), count));
+  return found;
+}
+
+}  // namespace
 
 StatefulTally::StatefulTally(Ptr<appsv1::StatefulSet> set, api::LabelSelector selector,
                              std::vector<PodPtr> pods, FindClaim find_claim)
@@ -52,15 +78,17 @@ void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64
   const auto& revision = member.pod->labels()[kRevisionLabel];
   add_count(revisions_, revision, change);
   if (member.terminating) return;
-  std::set<std::int64_t>& live = live_by_revision_[revision];
-  set_member(live, ordinal, change > 0);
-  if (live.empty()) live_by_revision_.erase(revision);
+  set_indexed(live_by_revision_, *member.pod, ordinal, change > 0);
+  set_indexed(unavailable_by_revision_, *member.pod, ordinal,
+              change > 0 && !available_.contains(ordinal));
 }
 
 void StatefulTally::count_available(std::int64_t ordinal, const Member& member,
                                     std::int64_t change) {
   counts_.available += change;
-  if (!member.terminating) set_member(available_, ordinal, change > 0);
+  if (member.terminating) return;
+  set_member(available_, ordinal, change > 0);
+  set_indexed(unavailable_by_revision_, *member.pod, ordinal, change < 0);
 }
 
 // The cutoff moves back if the clock is set back, or if minReadySeconds grows.
@@ -88,17 +116,13 @@ std::int64_t StatefulTally::count_at_revision(const std::string& revision) const
 std::vector<std::int64_t> StatefulTally::highest(std::int64_t first, std::int64_t end,
                                                  std::size_t count,
                                                  const std::string* except_revision) const {
-  std::vector<std::int64_t> found;
-  for (const auto& [revision, ordinals] : live_by_revision_) {
-    if (except_revision != nullptr && revision == *except_revision) continue;
-    auto at = std::make_reverse_iterator(ordinals.lower_bound(end));
-    for (std::size_t left = count; left > 0 && at != ordinals.rend() && *at >= first; --left) {
-      found.push_back(*at++);
-    }
-  }
-  std::ranges::sort(found, std::greater());
-  found.resize(std::min(found.size(), count));
-  return found;
+  return highest_ordinals(live_by_revision_, first, end, count, except_revision);
+}
+
+std::vector<std::int64_t> StatefulTally::highest_unavailable(
+    std::int64_t first, std::int64_t end, std::size_t count,
+    const std::string* except_revision) const {
+  return highest_ordinals(unavailable_by_revision_, first, end, count, except_revision);
 }
 
 }  // namespace skiff::controllers

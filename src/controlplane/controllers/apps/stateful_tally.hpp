@@ -10,6 +10,8 @@
 
 namespace skiff::controllers {
 
+using OrdinalsByRevision = std::map<std::string, std::set<std::int64_t>>;
+
 // Stays valid when the StatefulSet is scaled or gets a new template. When a PVC changes, its pod
 // must be passed to record() again.
 class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
@@ -47,6 +49,10 @@ class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
   // `except_revision` unless that is null.
   std::vector<std::int64_t> highest(std::int64_t first, std::int64_t end, std::size_t count,
                                     const std::string* except_revision) const;
+  // The same, of the pods that are not available.
+  std::vector<std::int64_t> highest_unavailable(std::int64_t first, std::int64_t end,
+                                                std::size_t count,
+                                                const std::string* except_revision) const;
 
  private:
   struct Member {
@@ -70,7 +76,8 @@ class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
   std::set<std::int64_t> misowned_if_kept_;
   std::set<std::int64_t> misowned_if_removed_;
   std::map<std::string, std::int64_t> revisions_;
-  std::map<std::string, std::set<std::int64_t>> live_by_revision_;
+  OrdinalsByRevision live_by_revision_;
+  OrdinalsByRevision unavailable_by_revision_;  // without terminating pods
 };
 
 }  // namespace skiff::controllers

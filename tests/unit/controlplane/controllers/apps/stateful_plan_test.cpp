@@ -116,7 +116,7 @@ void check(const World& w, const StatefulPlan& plan) {
     REQUIRE_FALSE(w.on_delete);
     REQUIRE(pod->labels()[kRevisionLabel] != w.update);
     REQUIRE(ordinal - w.start >= w.partition);
-    ++updated;
+    if (w.unavailable == 0 || w.healthy(ordinal)) ++updated;
   }
   if (w.unavailable > 0 && updated > 0) REQUIRE(updated + away <= w.unavailable);
   if (w.unavailable == 0) REQUIRE(updated <= 1);
