@@ -1,6 +1,6 @@
 """./dev bench saves: the time from `skiff up` until cert-manager's webhook answers through the API server, when
 cert-manager is installed with Helm, and when the cluster starts from a named save that has it. Both have the images'
-layers in the cache.
+layers in the cache, and loading the images is not timed.
 
 It needs a checkout of cert-manager, with its programs in bin:
 
@@ -22,12 +22,13 @@ from manifests import manifest
 CHART = "deploy/charts/cert-manager"
 VERSION = "v0.0.0"  # of the chart in a checkout, and so the images' tag
 ISSUERS = "/apis/cert-manager.io/v1/namespaces/default/issuers?dryRun=All"
-# The chart lets the kubelet probe the webhook for the first time after five seconds.
+# The chart lets the kubelet probe the webhook for the first time after five seconds. The webhook itself needs a little
+# over one second for its certificate, so with a period of one second it would be found ready only after two.
 PROBES = {
     "The chart's defaults": [],
     "A readiness probe without delay": [
         "webhook.readinessProbe.initialDelaySeconds=0",
-        "webhook.readinessProbe.periodSeconds=1",
+        "webhook.readinessProbe.periodSeconds=2",
     ],
 }
 
@@ -58,13 +59,17 @@ def wait_for_webhook(user, cluster):
 
 def install(user, chart, archives, values):
     start = time.monotonic()
-    user.skiff("up seed --images", ",".join(map(str, archives)))
+    user.skiff("up seed")
+    starting = time.monotonic() - start
+    for archive in archives:
+        user.skiff("image import", archive)
+    start = time.monotonic()
     values = ",".join(["crds.enabled=true", "startupapicheck.enabled=false", *values])
     user.run(
         tools.helm(), "install", "cert-manager", chart, "-n", "cert-manager", "--create-namespace", "--set", values
     )
     wait_for_webhook(user, "seed")
-    seconds = time.monotonic() - start
+    seconds = starting + time.monotonic() - start
     user.skiff("save seed --as cert-manager --keep")
     user.skiff("down seed")
     return seconds
