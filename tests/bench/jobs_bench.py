@@ -3,7 +3,7 @@
 
 memory: runs Jobs without a TTL on a server in a memory cgroup, and then restarts it. The nodes are simulated, unless --real.
 writes: counts the bytes that reach a journaled ext4 file system for each Job of a CronJob, with real containers. In place of
-the minute between two Jobs, it flushes the file system after each."""
+the minute between two Jobs, it flushes the file system after each. It creates the Jobs itself, as runs of the past."""
 import argparse
 import os
 import pathlib
@@ -20,6 +20,7 @@ from networks import add_uplink
 from nodes import Server
 
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
+SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"  # makes the CronJob list the Job in its status
 CONTAINER = {"name": "main", "image": BUSYBOX, "imagePullPolicy": "Never", "command": ["echo", "done"]}
 SPEC = {"template": {"spec": {"restartPolicy": "Never", "containers": [CONTAINER]}}}
 
@@ -97,10 +98,12 @@ def writes(options):
         return sectors * 512, *(metric_value(metrics, f"skiff_store_{name}_total") for name in names)
 
     warm_up = 30  # until the write-ahead log has its final size
+    first_run = time.time() - 60 * (warm_up + options.jobs)
     for number in range(warm_up + options.jobs):
         if number == warm_up:
             before = counters()
-        run_jobs(api, [number], **owner)
+        scheduled = time.strftime("%FT%TZ", time.gmtime(first_run + 60 * number))
+        run_jobs(api, [number], annotations={SCHEDULED_AT: scheduled}, **owner)
         api.wait_list("pod", lambda pods: len(pods) <= 3)
         wait_for("the removal of the pods' files", lambda: len(os.listdir("/var/log/pods")) <= 3 and not server.shims())
         after = counters()
