@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "borrowed_directory.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/print.hpp"
@@ -46,6 +47,12 @@ fs::path default_assets_directory(const std::string& version) {
   return cmdutil::cache_directory() / (version.empty() ? "envtest" : "envtest-" + version);
 }
 
+// Makefiles and CI matrices write versions as setup-envtest takes them: 1.35.0, v1.35.0 or 1.35.x.
+Result<api::Release> parse_assets_version(std::string_view text) {
+  const Result<api::Release> release = api::release_of(text);
+  return api::parse_release(release ? release->text() : std::string(text));
+}
+
 // DownloadBinaryAssets and setup-envtest keep each version in a folder like 1.35.0-linux-amd64.
 Result<std::optional<api::Release>> release_in_name(const fs::path& directory) {
   const std::string name = fs::path(cmdutil::normal_path(directory)).filename();
@@ -58,6 +65,19 @@ Result<std::optional<api::Release>> release_in_name(const fs::path& directory) {
 
 enum class EtcdChoice : std::uint8_t { stand_in, real };
 
+// A kubectl that was downloaded with the servers has their version, so it stays.
+bool has_own_kubectl(const fs::path& directory) {
+  std::error_code ec;
+  return !fs::is_symlink(directory / "kubectl", ec) && is_real_program(directory / "kubectl");
+}
+
+Result<void> make_room_for_assets(const fs::path& directory, BorrowedDirectory& borrowed) {
+  SKIFF_CHECK(borrowed.borrow());
+  for (const char* name : {"etcd", kApiServerProgram, kReleaseFile})
+    SKIFF_CHECK(borrowed.set_aside(name));
+  return has_own_kubectl(directory) ? Result<void>() : borrowed.set_aside("kubectl");
+}
+
 // `version` is "" for the default.
 Result<void> prepare_assets(const fs::path& directory, const std::string& version,
                             EtcdChoice etcd) {
@@ -68,10 +88,8 @@ Result<void> prepare_assets(const fs::path& directory, const std::string& versio
   fs::create_directories(directory, ec);
   SKIFF_CHECK(cmdutil::replace_with_link(directory / "etcd", *etcd_program));
   SKIFF_CHECK(cmdutil::replace_with_link(directory / kApiServerProgram, self));
-  // One that was downloaded with the servers has their version.
-  const fs::path kubectl = directory / "kubectl";
-  if (fs::is_symlink(kubectl, ec) || !is_real_program(kubectl)) {
-    SKIFF_CHECK(cmdutil::replace_with_link(kubectl,
+  if (!has_own_kubectl(directory)) {
+    SKIFF_CHECK(cmdutil::replace_with_link(directory / "kubectl",
                                            find_real_program("kubectl", directory).value_or(self)));
   }
   const auto before = release_of_directory(directory / "etcd");
@@ -110,7 +128,7 @@ Result<std::string> release_of_directory(const fs::path& program) {
 
 Result<int> envtest_main(cmdutil::CommandLine& line) {
   auto& release = line.value<std::optional<api::Release>>(
-      "emulated-version", {}, "VERSION", emulated_version_help(), api::parse_release);
+      "emulated-version", {}, "VERSION", emulated_version_help(), parse_assets_version);
   const bool& real_etcd =
       line.value("real-etcd", false, "", "use the etcd in PATH, for tests that connect to etcd");
   const bool has_command = contains(line.args(), "--");
@@ -130,6 +148,8 @@ Result<int> envtest_main(cmdutil::CommandLine& line) {
   const fs::path directory = temporary      ? fs::path(temporary->path())
                              : rest.empty() ? default_assets_directory(version)
                                             : fs::absolute(rest.front());
+  BorrowedDirectory borrowed(directory);
+  if (has_command && !temporary) SKIFF_CHECK(make_room_for_assets(directory, borrowed));
   SKIFF_CHECK(
       prepare_assets(directory, version, real_etcd ? EtcdChoice::real : EtcdChoice::stand_in));
   if (has_command) return run_suite(directory, std::move(command));

@@ -18,7 +18,7 @@
 namespace skiff::cmdutil {
 namespace {
 
-// Names the file to which record_service() appends.
+// Has the path of the file to which record_service() appends. It is that file's name too.
 std::string service_record_variable(const std::string& program) {
   std::string out = "SKIFF_SERVED_" + upper(program);
   std::ranges::replace(out, '-', '_');
@@ -46,6 +46,22 @@ bool is_own_descendant(ProcessStatus process) {
   while (!process.parent.empty() && process.parent != own)
     process = read_process_status(process.parent);
   return !process.parent.empty();
+}
+
+// Runners such as tox and sudo filter the environment. The record is then found among the open
+// files of the ancestors. "" if there is none.
+std::string find_service_record(const std::string& program) {
+  const std::string name = service_record_variable(program);
+  if (std::string path = getenv_or_empty(name.c_str()); !path.empty()) return path;
+  for (std::string pid = read_process_status("self").parent; !pid.empty();
+       pid = read_process_status(pid).parent) {
+    for (const std::string& descriptor : files::list_or_empty("/proc/" + pid + "/fd")) {
+      std::string path = fmt::format("/proc/{}/fd/{}", pid, descriptor);
+      std::error_code ec;
+      if (std::filesystem::read_symlink(path, ec).filename() == name) return path;
+    }
+  }
+  return {};
 }
 
 // Adds the executables of the descendants that are the original.
@@ -103,10 +119,13 @@ std::set<std::string> watch_for_originals(const StandIn& stand_in, pid_t child,
 
 Result<int> run_with_stand_in(const StandIn& stand_in, std::vector<std::string> command) {
   SKIFF_TRY(const TempDirectory directory, TempDirectory::create("skiff-served"));
-  const std::string record = directory.path() + "/record";
-  SKIFF_CHECK(files::write_private(record, ""));
+  const std::string name = service_record_variable(stand_in.program);
+  const std::string record = directory.path() + "/" + name;
+  // Stays open for find_service_record().
+  const UniqueFd file(::open(record.c_str(), O_RDONLY | O_CREAT | O_CLOEXEC, 0600));
+  if (!file) return errno_error(errno, "failed to create " + record);
   std::map<std::string, std::string> variables = stand_in.variables;
-  variables[service_record_variable(stand_in.program)] = record;
+  variables[name] = record;
   sigset_t signals;
   sigemptyset(&signals);
   for (const int signal : {SIGCHLD, SIGHUP, SIGINT, SIGTERM}) sigaddset(&signals, signal);
@@ -132,7 +151,7 @@ Result<int> run_with_stand_in(const StandIn& stand_in, std::vector<std::string> 
 }
 
 void record_service(const std::string& program, const std::string& subject) {
-  const std::string path = getenv_or_empty(service_record_variable(program).c_str());
+  const std::string path = find_service_record(program);
   if (path.empty()) return;
   const std::string line = subject + "\n";
   const UniqueFd file(::open(path.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC));

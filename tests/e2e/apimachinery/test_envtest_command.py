@@ -49,6 +49,12 @@ def test_tests_that_start_no_server_fail():
     assert "expected a command" in run(SKIFF, "envtest", "--", ok=False).stderr
 
 
+def test_the_runner_may_filter_the_environment():
+    runner = 'exec env -i "PATH=$PATH" $(env | grep ^TEST_ASSET_) "$@"'
+    done = run(SKIFF, "envtest", "--", "sh", "-c", runner, "-", "bash", "-c", SUITE, "-", "true")
+    assert "skiff served as kube-apiserver" in done.stderr
+
+
 def test_a_package_that_starts_another_server_fails_the_whole_suite(tmp_path):
     other = shutil.copy(shutil.which("sleep"), tmp_path / "kube-apiserver")
     done = suite(other, "3", ok=False)
@@ -88,3 +94,58 @@ def test_a_folder_of_downloads_names_the_version():
     run(SKIFF, "envtest", "1.35.0-linux-amd64/")
     assert run("1.35.0-linux-amd64/kube-apiserver", "--version").stdout.startswith("Kubernetes v1.35.")
     assert "1.25.0-linux-amd64" in run(SKIFF, "envtest", "1.25.0-linux-amd64", ok=False).stderr
+
+
+@pytest.mark.parametrize("version", ["1.33", "1.33.0", "v1.33.5", "1.33.x", "1.33.x!"])
+def test_the_version_may_be_written_as_in_a_makefile(version):
+    run(SKIFF, "envtest", "--emulated-version", version, "assets")
+    assert run("assets/kube-apiserver", "--version").stdout.startswith("Kubernetes v1.33.")
+
+
+def downloads():
+    """A folder as setup-envtest leaves it."""
+    folder = pathlib.Path("1.35.0-linux-amd64")
+    folder.mkdir()
+    for name in "etcd", "kube-apiserver", "kubectl":
+        (folder / name).write_text(name)
+        (folder / name).chmod(0o555)
+    folder.chmod(0o555)
+    return folder
+
+
+def contents(folder):
+    return folder.stat().st_mode, {path.name: (path.lstat().st_ino, path.lstat().st_mode) for path in folder.iterdir()}
+
+
+def test_a_later_run_without_skiff_gets_the_downloaded_servers():
+    folder = downloads()
+    before = contents(folder)
+    assert "Kubernetes v1.35." in suite("test", "-L", folder / "kube-apiserver", flags=[folder]).stderr
+    assert contents(folder) == before
+    assert "failed to find etcd" in run(SKIFF, "envtest", "--real-etcd", folder, "--", "true", env={}, ok=False).stderr
+    assert contents(folder) == before
+    suite("test", "-L", "new/kubectl", flags=["new"])
+    assert not os.path.exists("new")
+
+
+def test_the_next_run_restores_the_servers_after_a_kill():
+    folder = downloads()
+    before = contents(folder)[1]
+    assert run(SKIFF, "envtest", folder, "--", "sh", "-c", "kill -KILL $PPID", ok=False).returncode == -9
+    assert (folder / "etcd").is_symlink()
+    suite("true", flags=[folder])
+    assert contents(folder)[1] == before
+
+
+def test_runs_that_share_a_folder_take_turns():
+    command = [SKIFF, "envtest", "shared", "--", "sh", "-c", "echo started; read line; test -L shared/etcd && exit 7"]
+    pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    with subprocess.Popen(command, **pipes) as first:
+        assert first.stdout.readline() == "started\n"
+        with subprocess.Popen(command, **pipes) as second:
+            said = second.stdout.readline()
+            for process in first, second:
+                process.communicate("\n", TIMEOUT)
+    assert "waiting for another skiff envtest" in said
+    assert (first.returncode, second.returncode) == (7, 7)
+    assert not os.path.exists("shared")
