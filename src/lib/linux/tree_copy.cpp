@@ -15,13 +15,19 @@
 #include <memory>
 
 #include "skiff/lib/base/architecture.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
+#include "walk_state.hpp"
 
 namespace skiff::sys {
 namespace {
 
 constexpr std::size_t kMaxCopyDepth = 1000;  // each level takes two descriptors and a stack frame
+// An archive has a tree below directories of its own.
+constexpr std::size_t kMaxWrittenDepth = kMaxCopyDepth + 8;
+// Of one file, with their names. libarchive reads no header of more than 1 MiB.
+constexpr std::size_t kMaxXattrBytes = 192U << 10U;
 
 UniqueFd open_directory_at(int parent, const std::string& name) {
   return UniqueFd(::openat(parent, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
@@ -39,6 +45,19 @@ Error read_error(const std::string& path) {
   return errno_error(error, "failed to read " + path);
 }
 
+// The file system may not support the attribute, or one of its size. That must not cost the user
+// all other files; but an image layer is wrong without those of overlayfs.
+Result<void> set_xattr(int fd, const std::string& path, const std::string& key,
+                       const std::string& value) {
+  if (::fsetxattr(fd, key.c_str(), value.data(), value.size(), 0) == 0) return {};
+  const int number = errno;
+  const Error error = errno_error(number, "failed to set the attribute " + key + " of " + path);
+  if (number == EIO || key.starts_with("trusted.overlay.") || key.starts_with("user.overlay."))
+    return error;
+  log::warn("files", "leaving out an extended attribute", {{"error", error}});
+  return {};
+}
+
 // `fd` is the entry itself if it is a regular file or a directory.
 Result<void> set_metadata(int parent, const std::string& name, int fd, const TreeEntry& entry) {
   // The owner comes first, because changing it clears set-user-ID and capabilities.
@@ -49,11 +68,7 @@ Result<void> set_metadata(int parent, const std::string& name, int fd, const Tre
                     "/etc/subuid and /etc/subgid",
                     entry.path, entry.uid, entry.gid));
   }
-  for (const auto& [key, value] : entry.xattrs) {
-    if (::fsetxattr(fd, key.c_str(), value.data(), value.size(), 0) == 0) continue;
-    const int error = errno;
-    return errno_error(error, "failed to set the attribute " + key + " of " + entry.path);
-  }
+  for (const auto& [key, value] : entry.xattrs) SKIFF_CHECK(set_xattr(fd, entry.path, key, value));
   const timespec times[2] = {entry.modified, entry.modified};
   if ((!S_ISLNK(entry.mode) && ::fchmodat(parent, name.c_str(), entry.mode & 07777U, 0) != 0) ||
       ::utimensat(parent, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
@@ -69,6 +84,7 @@ Result<void> read_xattrs(int fd, TreeEntry& entry) {
   const ssize_t listed = ::flistxattr(fd, names.data(), names.size());
   if (listed < 0) return read_error(entry.path);
   names.resize(static_cast<std::size_t>(listed));
+  std::size_t total = 0;
   for (const std::string_view name : split(names, '\0')) {
     // Security modules label new files themselves.
     if (name.empty() || (name.starts_with("security.") && name != "security.capability")) continue;
@@ -76,6 +92,9 @@ Result<void> read_xattrs(int fd, TreeEntry& entry) {
     const ssize_t got = ::fgetxattr(fd, std::string(name).c_str(), value.data(), value.size());
     if (got < 0 && errno == ENODATA) continue;
     if (got < 0) return read_error(entry.path);
+    total += 3 * name.size() + static_cast<std::size_t>(got);  // an archive escapes the name
+    if (total > kMaxXattrBytes)
+      return invalid("failed to read " + entry.path + ": its extended attributes are too large");
     entry.xattrs[std::string(name)] = value.substr(0, static_cast<std::size_t>(got));
   }
   return {};
@@ -98,9 +117,26 @@ TreeEntry entry_from_status(std::string path, const struct statx& s) {
 UniqueFd reopen_entry(int found, mode_t mode, int parent, const std::string& name) {
   if (S_ISDIR(mode)) return open_directory_at(found, ".");
   constexpr int kFlags = O_RDONLY | O_NONBLOCK | O_CLOEXEC;
-  UniqueFd fd(::open(fmt::format("/proc/thread-self/fd/{}", found).c_str(), kFlags));
-  if (!fd && errno == ENOENT) fd.reset(::openat(parent, name.c_str(), kFlags | O_NOFOLLOW));
-  return fd;
+  // The first attempt asks the holder of a write lease, such as a file server, to give it up.
+  constexpr int kLeaseAttempts = 100;
+  for (int attempt = 1;; ++attempt) {
+    UniqueFd fd(::open(fmt::format("/proc/thread-self/fd/{}", found).c_str(), kFlags));
+    if (!fd && errno == ENOENT) fd.reset(::openat(parent, name.c_str(), kFlags | O_NOFOLLOW));
+    if (fd || errno != EWOULDBLOCK || attempt == kLeaseAttempts) return fd;
+    ::usleep(10'000);
+  }
+}
+
+Result<void> list_directory(int fd, const std::string& path, SortedNames& names) {
+  const std::unique_ptr<DIR, int (*)(DIR*)> entries(::fdopendir(::fcntl(fd, F_DUPFD_CLOEXEC, 0)),
+                                                    ::closedir);
+  if (!entries) return read_error(path);
+  for (;;) {
+    errno = 0;
+    const dirent* found = ::readdir(entries.get());
+    if (found == nullptr) return errno == 0 ? Result<void>() : read_error(path);
+    if (is_plain_name(found->d_name)) SKIFF_CHECK(names.add(found->d_name));
+  }
 }
 
 class TreeReader {
@@ -109,80 +145,83 @@ class TreeReader {
   using Share =
       std::function<Result<bool>(const std::string& path, int directory, const std::string& name)>;
 
-  TreeReader(const TreeFilter& filter, TreeVisitor visit, Share share)
-      : filter_(filter), visit_(std::move(visit)), share_(std::move(share)) {}
+  TreeReader(const std::string& root, const TreeFilter& filter, TreeVisitor visit, Share share)
+      : root_(root),
+        filter_(filter),
+        visit_(std::move(visit)),
+        share_(std::move(share)),
+        names_(root),
+        linked_(root) {}
 
-  Result<void> run(const std::string& root) {
-    const UniqueFd fd(::open(root.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (!fd) return read_error(root);
-    return read_directory(fd.get(), "", 0);
+  Result<void> run() {
+    const UniqueFd fd(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!fd) return read_error(root_);
+    return read_directory(fd.get(), 0);
   }
 
  private:
-  Result<void> read_directory(int fd, const std::string& prefix, std::size_t depth) {
-    if (depth > kMaxCopyDepth) return invalid("failed to read " + prefix + ": nested too deeply");
-    std::vector<std::string> names;
-    {
-      const std::unique_ptr<DIR, int (*)(DIR*)> entries(
-          ::fdopendir(::fcntl(fd, F_DUPFD_CLOEXEC, 0)), ::closedir);
-      if (!entries) return read_error(prefix);
-      for (;;) {
-        errno = 0;
-        const dirent* found = ::readdir(entries.get());
-        if (found == nullptr && errno != 0) return read_error(prefix);
-        if (found == nullptr) break;
-        if (is_plain_name(found->d_name)) names.emplace_back(found->d_name);
-      }
+  Result<void> read_directory(int fd, std::size_t depth) {
+    if (depth > kMaxCopyDepth) return invalid("failed to read " + path_ + ": nested too deeply");
+    SortedNames names(names_);
+    SKIFF_CHECK(list_directory(fd, path_, names));
+    for (const std::size_t prefix = path_.size();; path_.resize(prefix)) {
+      SKIFF_TRY(const std::optional<std::string> name, names.next());
+      if (!name) return {};
+      path_ += *name;
+      SKIFF_TRY(const UniqueFd directory, read_entry(fd, *name, path_));
+      path_ += '/';
+      if (directory) SKIFF_CHECK(read_directory(directory.get(), depth + 1));
     }
-    std::ranges::sort(names);
-    // A name that is removed and created again meanwhile can be listed twice.
-    names.erase(std::unique(names.begin(), names.end()), names.end());
-    for (const std::string& name : names) SKIFF_CHECK(read_entry(fd, name, prefix + name, depth));
-    return {};
   }
 
-  Result<void> read_entry(int parent, const std::string& name, const std::string& path,
-                          std::size_t depth) {
+  // Returns the entry if it is a directory whose content is wanted.
+  Result<UniqueFd> read_entry(int parent, const std::string& name, const std::string& path) {
     UniqueFd found(::openat(parent, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct statx s {};
     if (!found || ::statx(found.get(), "", AT_EMPTY_PATH, STATX_BASIC_STATS, &s) != 0) {
-      return errno == ENOENT ? Result<void>() : read_error(path);  // a temporary file is gone
+      if (errno == ENOENT) return UniqueFd();  // a temporary file is gone
+      return read_error(path);
     }
-    if (S_ISSOCK(s.stx_mode)) return {};
+    if (S_ISSOCK(s.stx_mode)) return UniqueFd();
     TreeEntry entry = entry_from_status(path, s);
     if (S_ISLNK(entry.mode)) {
       const int r = sys::real_system().read_link(found.get(), "", entry.link_target);
       if (r < 0) return errno_error(-r, "failed to read " + path);
     }
     SKIFF_TRY(const Transfer transfer, filter_(entry));
-    if (transfer == Transfer::skip) return {};
+    if (transfer == Transfer::skip) return UniqueFd();
     if ((s.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
       return Error{Code::conflict, "failed to copy " + path + ": it is a mount point; unmount it"};
     }
     if (transfer == Transfer::share && share_ && !S_ISDIR(entry.mode)) {
       SKIFF_TRY(const bool shared, share_(path, parent, name));
-      if (shared) return {};
+      if (shared) return UniqueFd();
     }
     if (S_ISREG(entry.mode) && s.stx_nlink > 1) {
-      const auto [first, is_first] = linked_.try_emplace(
-          std::pair(makedev(s.stx_dev_major, s.stx_dev_minor), s.stx_ino), path);
-      if (!is_first) entry.hard_link_target = first->second;
+      SKIFF_TRY(entry.hard_link_target,
+                linked_.find_or_add(makedev(s.stx_dev_major, s.stx_dev_minor), s.stx_ino, path));
     }
     if (!entry.hard_link_target.empty() || (!S_ISREG(entry.mode) && !S_ISDIR(entry.mode))) {
-      return visit_(entry, -1);
+      SKIFF_CHECK(visit_(entry, -1));
+      return UniqueFd();
     }
-    const UniqueFd fd = reopen_entry(found.get(), entry.mode, parent, name);
-    if (!fd) return errno == ENOENT && S_ISDIR(entry.mode) ? Result<void>() : read_error(path);
+    UniqueFd fd = reopen_entry(found.get(), entry.mode, parent, name);
+    if (!fd && errno == ENOENT && S_ISDIR(entry.mode)) return UniqueFd();
+    if (!fd) return read_error(path);
     found.reset();
     SKIFF_CHECK(read_xattrs(fd.get(), entry));
     SKIFF_CHECK(visit_(entry, fd.get()));
-    return S_ISDIR(entry.mode) ? read_directory(fd.get(), path + "/", depth + 1) : Result<void>();
+    if (!S_ISDIR(entry.mode)) fd.reset();
+    return fd;
   }
 
+  const std::string& root_;
   const TreeFilter& filter_;
   TreeVisitor visit_;
-  Share share_;                                                    // may be empty
-  std::map<std::pair<dev_t, std::uint64_t>, std::string> linked_;  // first paths, by inode
+  Share share_;       // may be empty
+  std::string path_;  // of the current entry
+  SpillBuffer names_;
+  LinkedFiles linked_;
 };
 
 }  // namespace
@@ -250,7 +289,7 @@ Result<void> TreeWriter::add(const TreeEntry& entry,
   const int parent = open_.back().fd.get();
   UniqueFd fd;
   if (S_ISDIR(entry.mode)) {
-    if (open_.size() > kMaxCopyDepth) return invalid(entry.path + " is nested too deeply");
+    if (open_.size() > kMaxWrittenDepth) return invalid(entry.path + " is nested too deeply");
     if (::mkdirat(parent, name.c_str(), 0700) == 0) fd = open_directory_at(parent, name);
     if (!fd) return create_error(entry.path);
     open_.push_back({entry, std::move(fd)});
@@ -315,7 +354,7 @@ Result<TreeEntry> describe_directory(int fd, std::string path) {
 
 Result<void> walk_tree(const std::string& root, const TreeFilter& filter,
                        const TreeVisitor& visit) {
-  return TreeReader(filter, visit, nullptr).run(root);
+  return TreeReader(root, filter, visit, nullptr).run();
 }
 
 Result<void> copy_tree(const std::string& from, const std::string& to, const TreeFilter& filter) {
@@ -325,7 +364,7 @@ Result<void> copy_tree(const std::string& from, const std::string& to, const Tre
     return writer.add(entry, [&](int fd) { return copy_content(source, fd, entry); });
   };
   const auto share = std::bind_front(&TreeWriter::add_shared, &writer);
-  SKIFF_CHECK(TreeReader(filter, copy, share).run(from));
+  SKIFF_CHECK(TreeReader(from, filter, copy, share).run());
   return writer.finish();
 }
 
