@@ -28,7 +28,8 @@ constexpr std::size_t kMinPartBytes = 8 * kMebibyte;
 constexpr std::size_t kMaxParts = 10'000;   // the API's limit
 constexpr Duration kRequestTimeout = 5min;  // a part of 8 MiB passes at 30 KB/s
 constexpr Duration kIdleTimeout = 2min;     // while reading a response
-constexpr int kAttempts = 6;
+constexpr Duration kAbortTimeout = 5s;      // after a cancellation
+constexpr int kAttempts = 6, kAttemptsUnderWay = 30;
 constexpr Backoff kRetryBackoff(1s, 1min);
 constexpr std::size_t kMaxPages = 1'000;
 constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
@@ -225,8 +226,10 @@ Task<Result<http::ClientResponse>> Bucket::attempt_call(const Call* call) {
 }
 
 // False after the last attempt; else returns when it is time for the next.
-Task<bool> Bucket::wait_before_retry(int attempt) {
-  if (attempt + 1 >= kAttempts) co_return false;
+Task<bool> Bucket::wait_before_retry(int attempt, Stage stage) {
+  if (attempt + 1 >= (stage == Stage::under_way ? kAttemptsUnderWay : kAttempts)) co_return false;
+  if (attempt + 1 == kAttempts)
+    log::warn("s3", "a transfer is interrupted; retrying for half an hour", {{"bucket", name_}});
   const Duration pause = kRetryBackoff.after(attempt + 1);
   // Add jitter, so that servers do not retry at the same time.
   const auto max_jitter = static_cast<std::uint64_t>(pause.count() / 2);
@@ -234,12 +237,12 @@ Task<bool> Bucket::wait_before_retry(int attempt) {
   co_return true;
 }
 
-Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
+Task<Result<http::ClientResponse>> Bucket::perform(Call call, Stage stage) {
   const ObjectUrl object_url{name_, call.key};
   for (int attempt = 0;; ++attempt) {
     Result<http::ClientResponse> response = co_await attempt_call(&call);
     if (response && response->status / 100 == 2) co_return response;
-    if (is_transient(response) && co_await wait_before_retry(attempt)) continue;
+    if (is_transient(response) && co_await wait_before_retry(attempt, stage)) continue;
     if (!response) co_return response;
     co_return error_from_response(response->status, response->body, object_url.to_string());
   }
@@ -307,31 +310,40 @@ Task<Result<void>> Bucket::put_parts(std::string key, Payload first, const Read*
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
   const auto upload_id = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
   if (!upload_id) co_return annotate(upload_id.error(), ObjectUrl{name_, key}.to_string());
-  Call end{.key = key};
-  end.query.add("uploadId", *upload_id);
-  auto list = co_await send_parts(key, std::move(first), read, *upload_id);
-  Error error;
-  if (list) {
-    Call complete = end;
-    complete.method = http::Method::post;
-    complete.payload = Payload(std::move(*list));
-    const auto done = co_await perform(std::move(complete));
-    // S3 can return status 200 with an error in the body.
-    const bool completed =
-        done && required_element(done->body, "CompleteMultipartUploadResult/ETag");
-    if (completed) co_return Result<void>();
-    const std::string what = ObjectUrl{name_, key}.to_string();
-    error = done ? error_from_response(500, done->body, what) : done.error();
-  } else {
-    error = list.error();
+  Call upload{.key = key};
+  upload.query.add("uploadId", *upload_id);
+  std::exception_ptr cancellation;
+  try {
+    auto list = co_await send_parts(key, std::move(first), read, *upload_id);
+    Result<void> done;
+    if (!list) done = list.error();
+    if (list) done = co_await complete(upload, std::move(*list));
+    if (!done) co_await abort(upload);
+    co_return done;
+  } catch (...) {
+    cancellation = std::current_exception();
   }
-  end.method = http::Method::delete_;
-  // Uploaded parts are billed until the multipart upload is aborted.
-  if (const auto aborted = co_await perform(std::move(end)); !aborted) {
-    log::warn("s3", "failed to abort a multipart upload",
-              {{"key", key}, {"error", aborted.error()}});
-  }
-  co_return error;
+  co_await ignore_cancellation();
+  co_await race(abort(upload), env_.clock->sleep_for(kAbortTimeout));
+  std::rethrow_exception(cancellation);
+}
+
+Task<Result<void>> Bucket::complete(Call upload, std::string parts) {
+  const std::string what = ObjectUrl{name_, upload.key}.to_string();
+  upload.method = http::Method::post;
+  upload.payload = Payload(std::move(parts));
+  SKIFF_CO_TRY(const auto response, co_await perform(std::move(upload), Stage::under_way));
+  // S3 can return status 200 with an error in the body.
+  if (required_element(response.body, "CompleteMultipartUploadResult/ETag"))
+    co_return Result<void>();
+  co_return error_from_response(500, response.body, what);
+}
+
+// Uploaded parts are billed until the multipart upload is aborted.
+Task<void> Bucket::abort(Call upload) {
+  upload.method = http::Method::delete_;
+  if (const auto aborted = co_await perform(std::move(upload)); !aborted)
+    log::warn("s3", "failed to abort a multipart upload", {{"error", aborted.error()}});
 }
 
 Task<Result<std::string>> Bucket::send_parts(std::string key, Payload part, const Read* read,
@@ -343,7 +355,8 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, Payload part, cons
     Call call{http::Method::put, key, {}, std::move(part)};
     call.query.add("partNumber", fmt::to_string(number));
     call.query.add("uploadId", upload_id);
-    SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
+    SKIFF_CO_TRY(const http::ClientResponse response,
+                 co_await perform(std::move(call), Stage::under_way));
     const std::string_view tag = response.headers.get("ETag");
     if (tag.empty()) {
       co_return Error{Code::invalid,
@@ -363,7 +376,8 @@ Task<Result<void>> Bucket::get(std::string key, Write write) {
     const auto completed = co_await receive(key, &write, &received);
     if (completed && *completed) co_return Result<void>();
     if (received > before) attempt = 0;  // progress resets the retry count
-    if (completed && co_await wait_before_retry(attempt)) continue;
+    const Stage stage = received > 0 ? Stage::under_way : Stage::beginning;
+    if (completed && co_await wait_before_retry(attempt, stage)) continue;
     if (!completed) co_return completed.error();
     co_return Error{Code::unavailable,
                     ObjectUrl{name_, key}.to_string() + ": the connection failed repeatedly"};

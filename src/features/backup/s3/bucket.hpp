@@ -27,9 +27,9 @@ struct Payload {
 };
 
 // Use only on the event loop; must outlive its calls. Connection failures and retryable responses
-// are retried with backoff for about a minute. Errors include a remedy: unauthorized or forbidden
-// (credentials), not_found (bucket or key), unavailable (retries exhausted), invalid (malformed
-// response).
+// are retried with backoff for about a minute, or for half an hour once a transfer is under way.
+// Errors include a remedy: unauthorized or forbidden (credentials), not_found (bucket or key),
+// unavailable (retries exhausted), invalid (malformed response).
 class Bucket {
  public:
   // complete() must have been called on `settings`.
@@ -37,7 +37,8 @@ class Bucket {
 
   // Every object whose key begins with `prefix`, in the order of their keys.
   Task<Result<std::vector<Object>>> list(std::string prefix);
-  // Uploads `file` to `key`. The object becomes visible only when complete.
+  // Uploads `file` to `key`. The object becomes visible only when complete. An upload that fails
+  // or is cancelled is aborted.
   Task<Result<void>> put(std::string key, std::string file);
   // The same for a stream. `read` blocks, and returns fewer bytes only at the end.
   using Read = std::function<Result<std::string>(std::size_t bytes)>;
@@ -49,6 +50,8 @@ class Bucket {
   Task<Result<void>> remove(std::string key);
 
  private:
+  // Whether giving up would discard what was transferred so far.
+  enum class Stage : std::uint8_t { beginning, under_way };
   struct Call {
     http::Method method = http::Method::get;
     std::string key;
@@ -65,9 +68,11 @@ class Bucket {
   Task<Result<Reply>> send(const Call* call);
   Task<Result<Reply>> send_to_region(const Call* call);
   Task<Result<http::ClientResponse>> attempt_call(const Call* call);
-  Task<Result<http::ClientResponse>> perform(Call call);
-  Task<bool> wait_before_retry(int attempt);
+  Task<Result<http::ClientResponse>> perform(Call call, Stage stage = Stage::beginning);
+  Task<bool> wait_before_retry(int attempt, Stage stage);
   Task<Result<void>> put_parts(std::string key, Payload first, const Read* read);
+  Task<Result<void>> complete(Call upload, std::string parts);
+  Task<void> abort(Call upload);
   Task<Result<std::string>> send_parts(std::string key, Payload part, const Read* read,
                                        std::string upload_id);
   Task<Result<bool>> receive(std::string key, const Write* write, std::uint64_t* received);

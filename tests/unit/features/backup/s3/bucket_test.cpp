@@ -265,6 +265,29 @@ TEST_CASE("transient errors are retried and permanent ones are not") {
   CHECK(b.s3.log.size() == 12);
 }
 
+TEST_CASE("an upload that is under way outlasts an outage, and is aborted if it is cancelled") {
+  Fixture b;
+  Signal cancel(b.io.get_executor());
+  bool has_outage = true;
+  int reads = 0;
+  const auto read = [&](std::size_t size) -> Result<std::string> {
+    if (++reads != 2) return std::string(reads == 1 ? size : 0, 'x');
+    asio::post(b.io, [&] {
+      b.s3.refuse_status = 503;
+      b.s3.refuse_times = has_outage ? 6 : 0;
+      cancel.notify_all();
+    });
+    return std::string("y");
+  };
+  CHECK(b.error_of(b.bucket->put_stream("k", read)).empty());
+  CHECK(b.s3.objects["k"].ends_with("xy"));
+  has_outage = false;
+  reads = 0;
+  CHECK_FALSE(b.run(race_for(b.bucket->put_stream("other", read), cancel.wait())).has_value());
+  CHECK(b.s3.log.back().starts_with("DELETE /bucket/other?uploadId="));
+  CHECK(b.s3.parts.empty());
+}
+
 TEST_CASE("invalid responses are rejected") {
   Fixture b;
   b.s3.objects["x/1"] = "text";
