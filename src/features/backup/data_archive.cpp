@@ -1,13 +1,16 @@
 #include "data_archive.hpp"
 
 #include <algorithm>
+#include <deque>
 #include <filesystem>
 
 #include "paused_pods.hpp"
 #include "skiff/api/stored_json.hpp"
+#include "skiff/api/utf8.hpp"
 #include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/controlplane/registry/stored_items.hpp"
+#include "skiff/lib/base/terminal.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/node/runtime/imported_images.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -57,15 +60,13 @@ Result<StoredObjects> read_volume_objects(const std::string& snapshot,
   return out;
 }
 
-// Returns the volumes to copy, and adds the others to `omitted`.
+// Returns the volumes to copy, and adds the others to `contents`.
 VolumeGroup select_volumes(const NodeData& data, const StoredObjects& objects,
-                           std::vector<VolumeEntry>& omitted) {
+                           SnapshotContents& contents) {
   VolumeGroup out;
   for (const api::Value& object : objects.volumes) {
     const corev1::PersistentVolume volume(object);
-    const auto claim = volume.spec().claim_ref();
-    VolumeEntry entry{volume.name(), "", ""};
-    if (!claim.name().empty()) entry.claim = fmt::format("{}/{}", claim.namespace_(), claim.name());
+    VolumeEntry entry = volume_entry(volume);
     // As the kubelet does, this trusts the recorded path only in a directory that a flag names.
     std::string storage =
         std::filesystem::path(wellknown::volume_path(volume.spec()).view()).parent_path();
@@ -84,8 +85,10 @@ VolumeGroup select_volumes(const NodeData& data, const StoredObjects& objects,
       continue;
     } else {
       entry.problem = fmt::format("{}: {}", directory, ec ? ec.message() : "Not a directory");
+      contents.failed.push_back(std::move(entry));
+      continue;
     }
-    omitted.push_back(std::move(entry));
+    contents.omitted.push_back(std::move(entry));
   }
   return out;
 }
@@ -115,37 +118,82 @@ sys::TreeEntry private_file(std::string path, std::uint64_t size = 0) {
   return {.path = std::move(path), .mode = S_IFREG | 0600, .size = static_cast<off_t>(size)};
 }
 
-Result<LiveTreeCopy::Changes> pause_for_changes(const NodeData& data, const Uids& volumes,
-                                                LiveTreeCopy& copy, SnapshotContents& contents) {
+// A pod chooses the paths in the message, which may be very long, and need not be text.
+std::string cause_of(const Error& error) {
+  constexpr std::size_t kEndBytes = 200;
+  std::string text = error.message;
+  if (text.size() > 2 * kEndBytes) text.replace(kEndBytes, text.size() - 2 * kEndBytes, "...");
+  std::ranges::replace(text, '\n', ' ');
+  return escape_controls(api::replace_invalid_utf8(text));
+}
+
+// Fails if it is the whole snapshot that has failed.
+Result<void> add_failure(const NodeData& data, VolumeEntry volume, const Error& error,
+                         SnapshotContents& contents) {
+  SKIFF_CHECK(data.proceed());
+  volume.problem = cause_of(error);
+  contents.failed.push_back(std::move(volume));
+  return {};
+}
+
+struct VolumeCopy {
+  VolumeEntry entry;
+  LiveTreeCopy first;
+  Result<LiveTreeCopy::Changes> changes = Error();
+};
+
+Result<void> pause_for_changes(const NodeData& data, const Uids& volumes,
+                               std::deque<VolumeCopy>& copies, SnapshotContents& contents) {
   for (int attempt = 1;; ++attempt) {
     const Uids pods = pods_using(data.data_dir, volumes);
     SKIFF_TRY(const auto paused, PausedPods::pause(data.data_dir, pods));
-    SKIFF_TRY(LiveTreeCopy::Changes changes, copy.write_changes());
+    const FileTime since = start_watching_writes();
+    const Proceed proceed = [&]() -> Result<void> {
+      SKIFF_CHECK(paused->report_progress());
+      return data.proceed();
+    };
+    bool is_settled = true;
+    for (VolumeCopy& copy : copies) {
+      copy.changes = Error();  // frees the space of the last attempt
+      copy.changes = copy.first.write_changes(since, proceed);
+      if (copy.changes && !copy.changes->is_settled) is_settled = false;
+    }
+    SKIFF_CHECK(proceed());
     contents.longest_pause_ms = std::max<std::int64_t>(
         contents.longest_pause_ms,
         std::chrono::ceil<std::chrono::milliseconds>(paused->elapsed()).count());
-    if (changes.unsettled.empty() || attempt == kPauseAttempts) return changes;
+    if (is_settled || attempt == kPauseAttempts) return {};
   }
 }
 
 Result<void> add_volumes(const NodeData& data, VolumeGroup group, ArchiveWriter& out,
                          SnapshotContents& contents) {
-  std::vector<LiveTree> trees;
+  std::deque<VolumeCopy> copies;
   Uids uids;
-  for (const LocalVolume& volume : group) {
-    trees.push_back({volume.entry.name, volume.directory});
+  for (LocalVolume& volume : group) {
+    Result<LiveTreeCopy> first =
+        data.failure ? Result<LiveTreeCopy>(*data.failure)
+                     : LiveTreeCopy::write_first({volume.entry.name, volume.directory},
+                                                 std::string(kVolumesPrefix), out, data.proceed);
+    if (!first) {
+      SKIFF_CHECK(add_failure(data, std::move(volume.entry), first.error(), contents));
+      continue;
+    }
+    copies.push_back({std::move(volume.entry), std::move(*first)});
     uids.insert(volume.uid);
   }
-  SKIFF_TRY(
-      LiveTreeCopy copy,
-      LiveTreeCopy::write_first(std::move(trees), std::string(kVolumesPrefix), out, data.proceed));
-  SKIFF_TRY(const LiveTreeCopy::Changes changes, pause_for_changes(data, uids, copy, contents));
-  const std::string name = fmt::format("{}{}.tar", kChangesPrefix, contents.volumes.size());
-  SKIFF_CHECK(out.add_whole(private_file(name, changes.archive.size()), changes.archive.fd()));
-  for (LocalVolume& volume : group) {
-    if (changes.unsettled.contains(volume.entry.name))
-      volume.entry.problem = "a process that skiff cannot pause was writing to it";
-    contents.volumes.push_back(std::move(volume.entry));
+  if (copies.empty()) return {};
+  const Result<void> paused = pause_for_changes(data, uids, copies, contents);
+  for (auto& [entry, first, changes] : copies) {
+    if (!paused) changes = paused.error();
+    if (!changes) {
+      SKIFF_CHECK(add_failure(data, std::move(entry), changes.error(), contents));
+      continue;
+    }
+    const std::string name = fmt::format("{}{}.tar", kChangesPrefix, contents.volumes.size());
+    SKIFF_CHECK(out.add_whole(private_file(name, changes->archive.size()), changes->archive.fd()));
+    if (!changes->is_settled) entry.problem = "a process that skiff cannot pause was writing to it";
+    contents.volumes.push_back(std::move(entry));
   }
   return {};
 }
@@ -156,6 +204,7 @@ Result<std::vector<std::string>> add_images(const NodeData& data, ArchiveWriter&
   const std::string prefix(kImagesPrefix);
   SKIFF_TRY(runtime::ImportedImages images, runtime::read_imported_images(store));
   if (images.names.empty()) return std::vector<std::string>();
+  if (data.failure) return *data.failure;
   SKIFF_CHECK(out.add_text(private_file(prefix + runtime::kImageIndexFiles[0]), images.index));
   const auto needed = [&](const sys::TreeEntry& entry) -> Result<sys::Transfer> {
     SKIFF_CHECK(data.proceed());
@@ -170,33 +219,65 @@ Result<std::vector<std::string>> add_images(const NodeData& data, ArchiveWriter&
   // The store renames a layer before it deletes its files.
   for (const std::string& layer : images.layers) {
     if (cmdutil::path_exists(store + "/layers/" + layer)) continue;
-    return Error{Code::conflict, "an imported image was removed meanwhile; try again"};
+    return Error{Code::conflict, "an imported image was removed meanwhile"};
   }
   return std::move(images.names);
 }
 
 }  // namespace
 
+VolumeEntry volume_entry(corev1::PersistentVolume volume) {
+  const auto claim = volume.spec().claim_ref();
+  VolumeEntry entry{volume.name(), "", ""};
+  if (!claim.name().empty()) entry.claim = fmt::format("{}/{}", claim.namespace_(), claim.name());
+  return entry;
+}
+
 bool is_local_path(corev1::PersistentVolume volume) {
   return volume.annotations()["pv.kubernetes.io/provisioned-by"] == local_path::kProvisioner;
 }
 
-Result<SnapshotContents> write_data_archive(const NodeData& data, const std::string& snapshot,
+Result<SnapshotContents> write_data_archive(const NodeData& node, const std::string& snapshot,
                                             store::EncryptorPtr encryptor, const ByteSink& sink) {
-  SnapshotContents contents{.node = data.node};
+  SnapshotContents contents{.node = node.node};
   SKIFF_TRY(const StoredObjects objects,
-            read_volume_objects(snapshot, std::move(encryptor), data.node));
-  VolumeGroup volumes = select_volumes(data, objects, contents.omitted);
+            read_volume_objects(snapshot, std::move(encryptor), node.node));
+  VolumeGroup volumes = select_volumes(node, objects, contents);
+  Result<void> written;
+  NodeData data = node;
+  data.proceed = [&] { return written ? node.proceed() : written; };
   const auto write = [&](std::string_view bytes) -> Result<void> {
     SKIFF_CHECK(data.proceed());
-    return sink(bytes);
+    return written = sink(bytes);
   };
   SKIFF_TRY(const auto out, ArchiveWriter::open(write, Compression::zstd));
   for (VolumeGroup& group : group_volumes(std::move(volumes), data.data_dir))
     SKIFF_CHECK(add_volumes(data, std::move(group), *out, contents));
-  SKIFF_TRY(contents.images, add_images(data, *out));
+  if (auto images = add_images(data, *out)) {
+    contents.images = std::move(*images);
+  } else {
+    SKIFF_CHECK(data.proceed());
+    contents.images_failure = cause_of(images.error());
+  }
   SKIFF_CHECK(out->close());
   return contents;
+}
+
+Result<std::set<std::string>> check_data_archive(ByteSource archive) {
+  SKIFF_TRY(const auto reader, ArchiveReader::open(std::move(archive), Compression::zstd));
+  std::set<std::string> volumes;
+  for (;;) {
+    SKIFF_TRY(const std::optional<sys::TreeEntry> part, reader->next());
+    if (!part) return volumes;
+    if (!part->path.starts_with(kChangesPrefix)) continue;
+    SKIFF_TRY(const auto changes,
+              ArchiveReader::open([&] { return reader->read(); }, Compression::none));
+    for (;;) {
+      SKIFF_TRY(const std::optional<sys::TreeEntry> entry, changes->next());
+      if (!entry) break;
+      if (!entry->path.contains('/')) volumes.insert(entry->path);
+    }
+  }
 }
 
 }  // namespace skiff::backup

@@ -333,6 +333,28 @@ class Reader {
   membership::PkiFiles cluster_files_;
 };
 
+ByteSource interruptible_source(int fd, const std::string& path, Proceed proceed) {
+  return [proceed = std::move(proceed), next = read_from(fd, path)]() -> Result<std::string_view> {
+    if (proceed) SKIFF_CHECK(proceed());
+    return next();
+  };
+}
+
+Result<EncryptedSnapshot> read_and_check_data(Reader& reader) {
+  std::set<std::string> complete;
+  const auto check = [&](const SnapshotInfo&, ByteSource archive) -> Result<void> {
+    SKIFF_TRY(complete, check_data_archive(std::move(archive)));
+    return {};
+  };
+  SKIFF_TRY(EncryptedSnapshot out, reader.run(check));
+  if (!out.contents) return out;
+  for (const VolumeEntry& volume : out.contents->volumes) {
+    if (!complete.contains(volume.name))
+      return invalid("the snapshot lists, but lacks, volume " + volume.name);
+  }
+  return out;
+}
+
 Result<store::EncryptorPtr> decryptor_for(const std::string& root_keys) {
   SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
   return membership::Encryption::decryptor(keys, "pki/encryption.keys");
@@ -384,7 +406,7 @@ Result<EncryptedSnapshot> verify_encrypted(const std::string& path, const Passph
   SKIFF_TRY(const UniqueFd file, open_snapshot_file(path));
   Reader reader(read_from(file.get(), path), path, passphrase, "");
   reader.copy_state_to(memory.get());
-  SKIFF_TRY(EncryptedSnapshot opened, reader.run());
+  SKIFF_TRY(EncryptedSnapshot opened, read_and_check_data(reader));
   if (reader.root_keys()) {
     SKIFF_TRY(encryptor, decryptor_for(*reader.root_keys()));
   }
@@ -431,6 +453,11 @@ Result<EncryptedSnapshot> write_encrypted(Random& random, const std::string& pas
   SKIFF_CHECK(add_snapshot(*writer, info));
   if (data != nullptr) {
     SKIFF_TRY(out.contents, add_data(*writer, info, data->node, state_keys));
+    if (const auto failures = out.contents->failures(); data->replaces && !failures.empty()) {
+      return Error{Code::conflict, failures.front() +
+                                       "; the earlier snapshot of this name is "
+                                       "kept, so give another name to save the rest"};
+    }
   }
   SKIFF_CHECK(writer->close());
   SKIFF_CHECK(write(encryptor.finish()));
@@ -450,8 +477,10 @@ Result<EncryptedSnapshot> encrypt_snapshot(Random& random, const std::string& pa
   SKIFF_TRY(EncryptedSnapshot out,
             write_encrypted(random, passphrase, keys, snapshot, data, write));
   SKIFF_CHECK(file.sync());
-  SKIFF_CHECK(check_encrypted(file.temporary_path(), {passphrase},
-                              data != nullptr ? data->node.proceed : nullptr));
+  SKIFF_TRY(const UniqueFd written, open_snapshot_file(file.temporary_path()));
+  const Proceed proceed = data != nullptr ? data->node.proceed : nullptr;
+  Reader reader(interruptible_source(written.get(), path, proceed), path, {passphrase}, "");
+  SKIFF_CHECK(read_and_check_data(reader));
   SKIFF_CHECK(file.commit());
   return out;
 }
@@ -459,11 +488,8 @@ Result<EncryptedSnapshot> encrypt_snapshot(Random& random, const std::string& pa
 Result<EncryptedSnapshot> check_encrypted(const std::string& path, const Passphrase& passphrase,
                                           const Proceed& proceed) {
   SKIFF_TRY(const UniqueFd file, open_snapshot_file(path));
-  const auto read = [&, next = read_from(file.get(), path)]() -> Result<std::string_view> {
-    if (proceed) SKIFF_CHECK(proceed());
-    return next();
-  };
-  return decrypt_stream(read, path, passphrase, "", nullptr);
+  return decrypt_stream(interruptible_source(file.get(), path, proceed), path, passphrase, "",
+                        nullptr);
 }
 
 Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const Passphrase& passphrase,

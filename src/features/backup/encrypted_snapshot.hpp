@@ -46,8 +46,8 @@ bool is_encrypted(const std::string& path);
 // Verifies a snapshot without a passphrase, decrypts every value, and checks that this release
 // supports its cluster version. `encryptor` may be null.
 Result<store::SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor);
-// The same for an encrypted snapshot, in memory. If it includes no root keys, it needs
-// `encryptor`, which has those that the user keeps elsewhere.
+// The same for an encrypted snapshot, in memory, and with the archive of its volumes. If it
+// includes no root keys, it needs `encryptor`, which has those that the user keeps elsewhere.
 Result<EncryptedSnapshot> verify_encrypted(const std::string& path, const Passphrase& passphrase,
                                            store::EncryptorPtr encryptor);
 
@@ -61,6 +61,8 @@ Error missing_root_keys();
 struct IncludedData {
   NodeData node;
   store::EncryptorPtr encryptor;  // reads the state, if the keys do not include the root keys
+  // Whether it replaces a file, which may have the last copy of a volume. It must then be complete.
+  bool replaces = false;
 };
 
 // Encrypts `snapshot` together with `keys`, and with `data` unless that is null.

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <utility>
 
 #include "skiff/lib/base/architecture.hpp"
 
@@ -184,19 +185,40 @@ class IndexCursor {
 
 class ChangesPass {
  public:
-  ChangesPass(ArchiveWriter& out, ScratchFile& index, const Proceed& proceed)
-      : out_(out), index_(index), proceed_(proceed) {}
+  ChangesPass(ArchiveWriter& out, ScratchFile& index, const Proceed& proceed, FileTime since)
+      : out_(out), index_(index), proceed_(proceed), since_(std::to_underlying(since)) {}
 
-  // Returns whether the entry has stayed as it was at the start of the pass.
-  Result<bool> add(const sys::TreeEntry& entry, int fd) {
+  Result<void> add(const sys::TreeEntry& entry, int fd) {
+    SKIFF_CHECK(leave_directories(static_cast<std::size_t>(std::ranges::count(entry.path, '/'))));
     SKIFF_CHECK(has_content(entry) ? add_file(entry, fd) : out_.add(entry, fd));
-    if (fd < 0) return true;
-    SKIFF_TRY(const struct stat status, status_of(fd, entry.path));
-    const std::int64_t changed = nanoseconds_of(status.st_ctim);
-    return changed <= start_ || changed > file_time_now();  // the clock may have been set back
+    if (fd < 0) return {};
+    if (!S_ISDIR(entry.mode)) return check_change_time(fd, entry.path);
+    if (directories_.emplace_back(::fcntl(fd, F_DUPFD_CLOEXEC, 0))) return {};
+    return errno_error(errno, "failed to read " + entry.path);
+  }
+
+  // Returns whether no entry has changed before it was read.
+  Result<bool> finish() {
+    SKIFF_CHECK(leave_directories(0));
+    return is_settled_;
   }
 
  private:
+  // A rename can hide an entry from the walk until its directory is read to the end.
+  Result<void> leave_directories(std::size_t depth) {
+    for (; directories_.size() > depth; directories_.pop_back())
+      SKIFF_CHECK(check_change_time(directories_.back().get(), "a directory"));
+    return {};
+  }
+
+  Result<void> check_change_time(int fd, const std::string& path) {
+    SKIFF_TRY(const struct stat status, status_of(fd, path));
+    const std::int64_t changed = nanoseconds_of(status.st_ctim);
+    // A time in the future is from before the clock was set back.
+    if (changed > since_ && changed <= file_time_now()) is_settled_ = false;
+    return {};
+  }
+
   Result<void> add_file(const sys::TreeEntry& entry, int fd) {
     SKIFF_TRY(const Extents changed, changed_extents(entry, fd));
     return out_.add_extents(entry, changed, [&](off_t at, std::span<char> bytes) -> Result<void> {
@@ -248,45 +270,46 @@ class ChangesPass {
   ArchiveWriter& out_;
   IndexCursor index_;
   const Proceed& proceed_;
-  std::int64_t start_ = file_time_now();
+  std::int64_t since_;
+  bool is_settled_ = true;
+  std::vector<UniqueFd> directories_;  // those that the walk is in
   std::string buffer_ = std::string(kComparedBytes, '\0');
 };
 
 // A disk that holds volumes is the most likely to have room for their changes.
-Result<ScratchFile> scratch_file_for(const std::vector<LiveTree>& trees) {
-  return ScratchFile::create(std::filesystem::path(trees.front().directory).parent_path());
+Result<ScratchFile> scratch_file_for(const LiveTree& tree) {
+  return ScratchFile::create(std::filesystem::path(tree.directory).parent_path());
 }
 
 }  // namespace
 
-Result<LiveTreeCopy> LiveTreeCopy::write_first(std::vector<LiveTree> trees,
-                                               const std::string& prefix, ArchiveWriter& out,
-                                               Proceed proceed) {
-  SKIFF_TRY(ScratchFile index, scratch_file_for(trees));
-  for (const LiveTree& tree : trees) {
-    SKIFF_TRY(const std::int64_t settled_before, settle_change_times(tree.directory));
-    SKIFF_CHECK(walk_live_tree(tree, prefix, proceed,
-                               FirstPass{out, index, proceed, prefix.size(), settled_before}));
-  }
-  return LiveTreeCopy(std::move(trees), std::move(index), std::move(proceed));
+FileTime start_watching_writes() {
+  const std::int64_t now = file_time_now();
+  timespec tick{};  // files get the time of the last one
+  ::clock_getres(CLOCK_REALTIME_COARSE, &tick);
+  ::nanosleep(&tick, nullptr);
+  return FileTime{now};
 }
 
-Result<LiveTreeCopy::Changes> LiveTreeCopy::write_changes() {
-  SKIFF_TRY(ScratchFile file, scratch_file_for(trees_));
-  Changes changes{std::move(file), {}};
+Result<LiveTreeCopy> LiveTreeCopy::write_first(LiveTree tree, const std::string& prefix,
+                                               ArchiveWriter& out, const Proceed& proceed) {
+  SKIFF_TRY(ScratchFile index, scratch_file_for(tree));
+  SKIFF_TRY(const std::int64_t settled_before, settle_change_times(tree.directory));
+  SKIFF_CHECK(walk_live_tree(tree, prefix, proceed,
+                             FirstPass{out, index, proceed, prefix.size(), settled_before}));
+  return LiveTreeCopy(std::move(tree), std::move(index));
+}
+
+Result<LiveTreeCopy::Changes> LiveTreeCopy::write_changes(FileTime since, const Proceed& proceed) {
+  SKIFF_TRY(ScratchFile file, scratch_file_for(tree_));
+  Changes changes{std::move(file)};
   SKIFF_TRY(const auto out,
             ArchiveWriter::open(std::bind_front(&ScratchFile::write, &changes.archive),
                                 Compression::none));
   SKIFF_CHECK(index_.rewind());
-  ChangesPass pass(*out, index_, proceed_);
-  for (const LiveTree& tree : trees_) {
-    const auto add = [&](const sys::TreeEntry& entry, int fd) -> Result<void> {
-      SKIFF_TRY(const bool is_settled, pass.add(entry, fd));
-      if (!is_settled) changes.unsettled.insert(tree.name);
-      return {};
-    };
-    SKIFF_CHECK(walk_live_tree(tree, "", proceed_, add));
-  }
+  ChangesPass pass(*out, index_, proceed, since);
+  SKIFF_CHECK(walk_live_tree(tree_, "", proceed, std::bind_front(&ChangesPass::add, &pass)));
+  SKIFF_TRY(changes.is_settled, pass.finish());
   SKIFF_CHECK(out->close());
   SKIFF_CHECK(changes.archive.rewind());
   return changes;

@@ -2,9 +2,8 @@
 // stop only briefly. All calls block.
 #pragma once
 
-#include <set>
+#include <cstdint>
 #include <string>
-#include <vector>
 
 #include "disk_output.hpp"
 #include "skiff/features/backup/tree_archive.hpp"
@@ -19,29 +18,33 @@ struct LiveTree {
   std::string directory;
 };
 
-// The first copy is made while the trees change, and records a checksum of each block in a
+// A time from the clock of files, in nanoseconds.
+enum class FileTime : std::int64_t {};
+// Returns a time that is before the change time of every later write. Takes a tick of the timer.
+FileTime start_watching_writes();
+
+// The first copy is made while the tree changes, and records a checksum of each block in a
 // temporary file. The changes are a second archive. It lists every entry again, but stores only the
 // blocks in which a file differs from that of the same path in the first copy.
 class LiveTreeCopy {
  public:
-  // `trees` are sorted by name. Their paths in `out` begin with `prefix`.
-  static Result<LiveTreeCopy> write_first(std::vector<LiveTree> trees, const std::string& prefix,
-                                          ArchiveWriter& out, Proceed proceed);
+  // The paths in `out` begin with `prefix`. If the tree is unreadable, `out` stays usable.
+  static Result<LiveTreeCopy> write_first(LiveTree tree, const std::string& prefix,
+                                          ArchiveWriter& out, const Proceed& proceed);
 
   struct Changes {
     ScratchFile archive;
-    std::set<std::string> unsettled;  // the trees that were written to meanwhile
+    bool is_settled = true;  // nothing was written after `since`
   };
   // Call it while the writers are stopped. May be repeated.
-  Result<Changes> write_changes();
+  Result<Changes> write_changes(FileTime since, const Proceed& proceed);
 
  private:
-  LiveTreeCopy(std::vector<LiveTree> trees, ScratchFile index, Proceed proceed)
-      : trees_(std::move(trees)), index_(std::move(index)), proceed_(std::move(proceed)) {}
+  LiveTreeCopy(LiveTree tree, ScratchFile index)
+      : tree_(std::move(tree)), index_(std::move(index)) {}
 
-  std::vector<LiveTree> trees_;
+  LiveTree tree_;
   ScratchFile index_;
-  Proceed proceed_;
 };
 
 // Builds the trees from both archives.

@@ -1,7 +1,9 @@
 #include "paused_pods.hpp"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/file.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -23,6 +25,7 @@ namespace skiff::backup {
 namespace {
 
 constexpr Duration kFreezeTimeout = 10s;
+constexpr Duration kStallTimeout = 30s;
 constexpr Duration kAbandonedCheckPeriod = 5s;
 
 std::string pods_directory(const std::string& data_dir) { return data_dir + "/kubelet/pods/"; }
@@ -116,8 +119,8 @@ Result<UniqueFd> lock_pauses(const std::string& data_dir, LockWait wait) {
   return lock;
 }
 
-// Each line of the file has a pod's UID and its cgroup. It stays unless all are resumed.
-Result<void> resume_listed(const std::string& data_dir, int lock) {
+// Each line of the file has a pod's UID and its cgroup. Returns whether it has any.
+Result<bool> thaw_listed(const std::string& data_dir) {
   SKIFF_TRY(const std::string list, files::read(pause_lock_path(data_dir)));
   Result<void> all;
   for (std::string_view line : split(list, '\n')) {
@@ -132,7 +135,14 @@ Result<void> resume_listed(const std::string& data_dir, int lock) {
     std::filesystem::rename(directory + wellknown::kPausedFile, directory + wellknown::kResumedFile,
                             ec);
   }
-  if (!all || list.empty() || ::ftruncate(lock, 0) == 0) return all;
+  SKIFF_CHECK(all);
+  return !list.empty();
+}
+
+// The list stays unless all are resumed.
+Result<void> resume_listed(const std::string& data_dir, int lock) {
+  SKIFF_TRY(const bool has_any, thaw_listed(data_dir));
+  if (!has_any || ::ftruncate(lock, 0) == 0) return {};
   return errno_error(errno, "failed to write " + pause_lock_path(data_dir));
 }
 
@@ -156,6 +166,15 @@ Result<void> wait_until_frozen(const PodCgroup& cgroup, TimePoint deadline) {
     SKIFF_CHECK(cgroup.freeze());  // cgroup v1 can miss a process
   }
   return {};
+}
+
+// Reads the reports of the process that pauses the pods. Returns false if that has ended instead.
+bool wait_for_stall(int socket) {
+  for (pollfd input{socket, POLLIN, 0};;) {
+    if (TEMP_FAILURE_RETRY(::poll(&input, 1, static_cast<int>(kStallTimeout / 1ms))) == 0)
+      return true;
+    if (char report = 0; ::read(socket, &report, 1) <= 0) return false;
+  }
 }
 
 }  // namespace
@@ -214,14 +233,15 @@ Result<std::unique_ptr<PausedPods>> PausedPods::pause(const std::string& data_di
 Result<void> PausedPods::start_guard() {
   const UniqueFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   int ends[2];
-  if (!null || ::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
-  const UniqueFd ours(ends[0]);
+  if (!null || ::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
+    return errno_error(errno, "failed to create a socket");
+  guard_socket_.reset(ends[0]);
   UniqueFd theirs(ends[1]);
   SKIFF_TRY(guard_, sys::spawn_self({"skiff", kResumeCommand, data_dir_},
-                                    {null.get(), theirs.get(), null.get()}));
+                                    {theirs.get(), theirs.get(), null.get()}));
   theirs.reset();
   char ready = 0;
-  if (TEMP_FAILURE_RETRY(::read(ours.get(), &ready, 1)) == 1) return {};
+  if (TEMP_FAILURE_RETRY(::read(guard_socket_.get(), &ready, 1)) == 1) return {};
   return Error{Code::internal, "failed to start the process that resumes pods after a crash"};
 }
 
@@ -234,6 +254,19 @@ PausedPods::~PausedPods() {
   TEMP_FAILURE_RETRY(::waitpid(guard_, nullptr, 0));
 }
 
+// The child waits for much longer than a second, so it cannot have given up between two reports.
+Result<void> PausedPods::report_progress() {
+  const TimePoint now = RealClock().now();
+  if (!guard_socket_ || now < next_report_) return {};
+  if (::send(guard_socket_.get(), "\n", 1, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 && errno != EAGAIN) {
+    return Error{Code::timeout,
+                 fmt::format("its pods were resumed, because the snapshot stalled for {} seconds",
+                             kStallTimeout / 1s)};
+  }
+  next_report_ = now + 1s;
+  return {};
+}
+
 Duration PausedPods::elapsed() const { return since_ ? RealClock().now() - *since_ : Duration(); }
 
 Result<int> resume_pods_main(cmdutil::CommandLine& line) {
@@ -241,6 +274,10 @@ Result<int> resume_pods_main(cmdutil::CommandLine& line) {
   for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGPIPE}) std::signal(number, SIG_IGN);
   SKIFF_TRY(const auto words, line.parse("usage: skiff resume-pods DATA_DIR\n", {1, 1}));
   SKIFF_CHECK(files::write_all(STDOUT_FILENO, "\n", "the standard output"));
+  if (wait_for_stall(STDIN_FILENO)) {
+    ::shutdown(STDIN_FILENO, SHUT_RDWR);  // first, so that the snapshot trusts nothing after it
+    (void)thaw_listed(words[0]);          // it is repeated with the lock
+  }
   SKIFF_TRY(const UniqueFd lock, lock_pauses(words[0], LockWait::wait));
   SKIFF_CHECK(resume_listed(words[0], lock.get()));
   return 0;

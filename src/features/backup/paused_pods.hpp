@@ -24,7 +24,7 @@ Uids pods_using(const std::string& data_dir, const Uids& volumes);
 // Whether one of the pods has a process, or a mount that its next container would use.
 bool is_any_active(const std::string& data_dir, const Uids& pods);
 
-// Freezes pods until its destruction. If this process dies first, a child resumes them.
+// Freezes pods until its destruction. If this process dies or stalls first, a child resumes them.
 class PausedPods {
  public:
   // Waits for the end of any other pause. Pods without a cgroup stay as they are, and so do those
@@ -34,6 +34,8 @@ class PausedPods {
   PausedPods(const PausedPods&) = delete;
   PausedPods& operator=(const PausedPods&) = delete;
 
+  // Call it often. Fails if the pods were resumed, because it was not called for 30 seconds.
+  Result<void> report_progress();
   Duration elapsed() const;  // zero if no pod was frozen
 
  private:
@@ -43,6 +45,8 @@ class PausedPods {
   std::string data_dir_;
   UniqueFd lock_;
   pid_t guard_ = 0;
+  UniqueFd guard_socket_;  // its standard input and output
+  TimePoint next_report_;
   std::optional<TimePoint> since_;
 };
 

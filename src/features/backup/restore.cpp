@@ -94,8 +94,15 @@ Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& 
   return {};
 }
 
-// The newest of `names`, which must all belong to one cluster.
-Result<std::string> newest(std::vector<std::string> names, const std::string& where) {
+// Paths or URLs.
+struct ChosenSnapshot {
+  std::string path;
+  std::string previous = "";  // "" if there is none, or the user has named a file
+};
+
+// The newest of `names`, which must all belong to one cluster. `where` is their folder.
+Result<std::string> newest(std::vector<std::string> names, const std::string& where,
+                           ChosenSnapshot* chosen) {
   std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
   std::sort(names.begin(), names.end());
   if (names.empty()) return Error{Code::not_found, "no snapshot found in " + where};
@@ -108,10 +115,13 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
     return bad_request(where + " contains snapshots of several clusters; specify one (" + name +
                        ", " + names.back() + ", ...)");
   }
+  chosen->path = fs::path(where) / names.back();
+  if (names.size() > 1) chosen->previous = fs::path(where) / names[names.size() - 2];
   return names.back();
 }
 
-Task<Result<std::string>> find_object(s3::Bucket* bucket, s3::ObjectUrl location) {
+Task<Result<std::string>> find_object(s3::Bucket* bucket, s3::ObjectUrl location,
+                                      ChosenSnapshot* chosen) {
   if (names_file(location)) co_return location.key;
   const std::string prefix = folder_prefix(location);
   SKIFF_CO_TRY(const auto objects, co_await bucket->list(prefix));
@@ -119,7 +129,7 @@ Task<Result<std::string>> find_object(s3::Bucket* bucket, s3::ObjectUrl location
   for (const s3::Object& o : objects) {
     if (o.key.ends_with(kEncryptedSuffix)) names.push_back(o.key.substr(prefix.size()));
   }
-  SKIFF_CO_TRY(const std::string name, newest(std::move(names), location.to_string()));
+  SKIFF_CO_TRY(const std::string name, newest(std::move(names), location.to_string(), chosen));
   co_return prefix + name;
 }
 
@@ -162,10 +172,10 @@ Result<VerifiedSnapshot> verify_extracted(EncryptedSnapshot encrypted, const std
 }
 
 Result<VerifiedSnapshot> read_local(const RestoreRequest& r, const std::string& stage,
-                                    const ReadData& read_data) {
+                                    const ReadData& read_data, ChosenSnapshot* chosen) {
   std::string file = r.path;
   if (std::error_code ec; fs::is_directory(r.path, ec)) {
-    SKIFF_TRY(const std::string name, newest(list_snapshots(r.path), r.path));
+    SKIFF_TRY(const std::string name, newest(list_snapshots(r.path), r.path, chosen));
     file += "/" + name;
   }
   if (!is_encrypted(file)) {
@@ -179,11 +189,11 @@ Result<VerifiedSnapshot> read_local(const RestoreRequest& r, const std::string& 
 }
 
 Task<Result<VerifiedSnapshot>> read_remote(Env env, RestoreRequest r, std::string stage,
-                                           ReadData read_data) {
+                                           ReadData read_data, ChosenSnapshot* chosen) {
   SKIFF_CO_TRY(s3::ObjectUrl location, s3::ObjectUrl::parse(r.path));
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, location.bucket, r.s3);
-  SKIFF_CO_TRY(location.key, co_await find_object(&bucket, location));
+  SKIFF_CO_TRY(location.key, co_await find_object(&bucket, location, chosen));
   print_out("fetching {}\n", location.to_string());
   SKIFF_CO_TRY(const Passphrase passphrase, find_passphrase(r));
   EncryptedSnapshot encrypted;
@@ -198,13 +208,19 @@ Task<Result<VerifiedSnapshot>> read_remote(Env env, RestoreRequest r, std::strin
 
 // Extracts the state and the keys into `stage`, and the rest into `data`.
 Task<Result<VerifiedSnapshot>> read_snapshot_at(Env env, RestoreRequest r, std::string stage,
-                                                RestoredData* data) {
+                                                RestoredData* data, ChosenSnapshot* chosen) {
   const ReadData read_data = [&](const SnapshotInfo& info, ByteSource archive) -> Result<void> {
     SKIFF_CHECK(check_same_cluster(info, r));  // before the long part
     return r.keep_volumes ? Result<void>() : data->extract(std::move(archive));
   };
-  if (!s3::ObjectUrl::has_scheme(r.path)) co_return read_local(r, stage, read_data);
-  co_return co_await read_remote(env, r, stage, read_data);
+  Result<VerifiedSnapshot> read = Error();
+  if (s3::ObjectUrl::has_scheme(r.path)) {
+    read = co_await read_remote(env, r, stage, read_data, chosen);
+  } else {
+    read = read_local(r, stage, read_data, chosen);
+  }
+  if (read || read.error().code != Code::invalid || chosen->previous.empty()) co_return read;
+  co_return invalid(read.error().message + "; the previous snapshot is " + chosen->previous);
 }
 
 // The data directory is about to get the name of the node that the volumes belong to.
@@ -324,6 +340,17 @@ void print_restored(const RestoreRequest& r, const VerifiedSnapshot& verified,
   print_out("start the server to use it{}{}\n", flags.empty() ? "" : ", with", flags);
 }
 
+// `absent` is from RestoredData::find_absent().
+void warn_of_lacking_data(const VerifiedSnapshot& verified, const std::vector<std::string>& absent,
+                          const std::string& previous) {
+  for (const std::string& volume : absent)
+    print_err("warning: the snapshot has no volumes, and this machine lacks volume {}\n", volume);
+  const bool lacks_data =
+      !absent.empty() || (verified.contents && !verified.contents->failures().empty());
+  if (lacks_data && !previous.empty())
+    print_err("warning: an earlier snapshot may have more; the previous one is {}\n", previous);
+}
+
 }  // namespace
 
 Result<void> install_database(const std::string& staged, const std::string& data_dir) {
@@ -365,8 +392,10 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   RestoredData data(r.data_dir, r.storage_dir.empty()
                                     ? cmdutil::normal_path(r.data_dir) + "/storage"
                                     : r.storage_dir);
+  ChosenSnapshot chosen{r.path};
   SKIFF_CO_TRY(const VerifiedSnapshot verified,
-               co_await read_snapshot_at(env, r, stage.path(), &data));
+               co_await read_snapshot_at(env, r, stage.path(), &data, &chosen));
+  r.path = chosen.path;
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
   const bool has_data = verified.contents && !r.keep_volumes;
   if (has_data) SKIFF_CO_CHECK(check_same_node(*verified.contents, r));
@@ -375,6 +404,9 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(ClusterState loaded,
                read_snapshot(verified.snapshot, {.encryptor = encryptors.for_snapshot}));
   if (has_data) SKIFF_CO_CHECK(data.adopt(*verified.contents, loaded));
+  std::vector<std::string> absent;
+  if (!verified.contents && !r.keep_volumes)
+    absent = data.find_absent(loaded, daemon::NodeRecord::read(r.data_dir).node_name);
   // Opening the database changes its files, so all checks come first.
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   const std::string staged_database = stage.path() + "/state.db";
@@ -392,6 +424,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
                install_files(renames, verified, r, staged_database, env.clock->wall()));
   renames.commit();
   print_restored(r, verified, backups, replaced);
+  warn_of_lacking_data(verified, absent, chosen.previous);
   co_return Result<void>();
 }
 

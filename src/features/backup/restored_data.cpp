@@ -10,9 +10,11 @@
 #include "paused_pods.hpp"
 #include "restore.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/wellknown/local_path.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/node/runtime/imported_images.hpp"
@@ -20,6 +22,8 @@
 
 namespace skiff::backup {
 namespace {
+
+constexpr const char* kDataStage = "/.restoring";
 
 LayerPart layer_part_in_store(const std::string& path) {
   if (!path.starts_with("layers/")) return std::nullopt;
@@ -47,6 +51,16 @@ Result<void> sync_disk_of(const std::string& directory) {
 
 }  // namespace
 
+void remove_staged_data(const std::string& data_dir) {
+  for (const char* directory : {"/storage", "/images"}) {
+    const std::string stage = data_dir + directory + kDataStage;
+    if (!cmdutil::path_exists(stage)) continue;
+    log::warn("backup", "removing the files of a restore that was interrupted", {{"path", stage}});
+    if (const Result<void> removed = sys::remove_tree(stage); !removed)
+      log::warn("backup", "failed to remove them", {{"error", removed.error()}});
+  }
+}
+
 RestoredData::~RestoredData() {
   for (const std::string& stage : stages_) {
     if (const Result<void> removed = sys::remove_tree(stage); !removed)
@@ -67,7 +81,7 @@ Result<void> RestoredData::make_directory(const std::string& path) {
 // Inside `directory`, which may be a disk of its own.
 Result<std::string> RestoredData::make_stage(const std::string& directory) {
   SKIFF_CHECK(make_directory(directory));
-  const std::string stage = directory + "/.restoring";
+  const std::string stage = directory + kDataStage;
   SKIFF_CHECK(sys::remove_tree(stage));  // left by a command that was killed
   SKIFF_CHECK(files::make_private_directory(stage));
   return stages_.emplace_back(stage);
@@ -110,6 +124,7 @@ Result<void> RestoredData::extract(ByteSource archive) {
 Result<void> RestoredData::adopt(const SnapshotContents& contents, ClusterState& state) {
   namespace fs = std::filesystem;
   using api::corev1::PersistentVolume;
+  if (!contents.images_failure.empty()) staged_images_.clear();  // only a part is there
   std::set<std::string> listed;
   for (const VolumeEntry& volume : contents.volumes) listed.insert(volume.name);
   Uids uids;
@@ -140,6 +155,24 @@ Result<void> RestoredData::adopt(const SnapshotContents& contents, ClusterState&
                "failed to replace the volumes: pods still use them; scale their workloads to zero "
                "before you stop the server, or run skiff uninstall --keep-data; to restore only "
                "the objects, use --keep-volumes"};
+}
+
+std::vector<std::string> RestoredData::find_absent(ClusterState& state,
+                                                   const std::string& node) const {
+  using api::corev1::PersistentVolume;
+  namespace local_path = wellknown::local_path;
+  std::vector<std::string> out;
+  edit_objects<PersistentVolume>(state, [&](api::Document<PersistentVolume>& volume) {
+    const auto& owner = volume->labels()[local_path::kNode];
+    const VolumeEntry entry = volume_entry(*volume);
+    if (is_local_path(*volume) && (node.empty() || owner == node) &&
+        volume->annotations()[local_path::kDirectory] != local_path::kUnused &&
+        !cmdutil::path_exists(wellknown::volume_path(volume->spec())) &&
+        !cmdutil::path_exists(storage_ + "/" + entry.name)) {
+      out.push_back(fmt::format("{} of node {}", entry.label(), owner));
+    }
+  });
+  return out;
 }
 
 Result<void> RestoredData::install_images(Renames& renames, WallTime now) {

@@ -12,6 +12,9 @@
 
 namespace skiff::backup {
 
+// Removes what a killed restore has staged in the data directory, whose lock the caller holds.
+void remove_staged_data(const std::string& data_dir);
+
 // The destructor removes what is still staged.
 class RestoredData {
  public:
@@ -25,6 +28,9 @@ class RestoredData {
   Result<void> extract(ByteSource archive);
   // Gives the volumes in `state` their new paths. Fails if one was not extracted, or is in use.
   Result<void> adopt(const SnapshotContents& contents, ClusterState& state);
+  // Describes the volumes in `state` whose directory is not on this machine. With `node`, only
+  // those of that node.
+  std::vector<std::string> find_absent(ClusterState& state, const std::string& node) const;
   // Adds the images to those that are there. Returns where the replaced volumes are now.
   Result<std::vector<std::string>> install(Renames& renames, WallTime now);
 

@@ -7,6 +7,7 @@
 #include "skiff/lib/base/created_files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "snapshot.hpp"
+#include "volume_retention.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -29,6 +30,13 @@ Result<std::optional<WallTime>> newest_listed(const std::vector<std::string>& na
   return newest;
 }
 
+// Blocks.
+Result<void> add_to_list(const std::string& list, const std::vector<std::string>& names) {
+  SKIFF_TRY(std::vector<std::string> all, files::read_created(list));
+  all.insert(all.end(), names.begin(), names.end());
+  return files::write_created(list, all);
+}
+
 // Plans among this server's own snapshots, and records the uploads before they begin. Blocks.
 Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
                                     std::vector<std::string> remote_names) {
@@ -40,6 +48,7 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
   std::erase_if(remote_names,
                 [&](const auto& name) { return std::ranges::count(uploaded, name) == 0; });
   std::vector<std::string> marks;
+  std::string newest_verified;
   Result<void> newest;  // an upload that lacks the newest snapshot has failed
   const auto is_verified = [&](const std::string& name) {
     if (!contains(remote_names, name) || !contains(uploaded, name + kVerifiedSuffix)) {
@@ -51,11 +60,15 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
       }
     }
     marks.push_back(name + kVerifiedSuffix);
+    newest_verified = std::max(newest_verified, name);
     return true;
   };
   UploadPlan plan =
       plan_uploads(local_names, remote_names, options.owner, options.keep, is_verified);
   SKIFF_CHECK(newest);
+  keep_volume_marks(uploaded, remote_names);
+  const auto last_copies = last_volume_copies(remote_names, newest_verified, options.keep);
+  std::erase_if(plan.remove, [&](const std::string& name) { return last_copies.contains(name); });
   remote_names.insert(remote_names.end(), plan.send.begin(), plan.send.end());
   remote_names.insert(remote_names.end(), marks.begin(), marks.end());
   if (remote_names != uploaded) SKIFF_CHECK(files::write_created(options.uploaded, remote_names));
@@ -123,16 +136,20 @@ Task<Result<void>> SnapshotUploader::send_new_if_due(std::vector<std::string>* r
     SKIFF_TRY(const auto remote, newest_listed(*remote_names, options_.uploaded));
     if (local <= remote) return false;
     next.time = *local;
-    // It is verified while it is written.
-    SKIFF_TRY(std::vector<std::string> uploaded, files::read_created(options_.uploaded));
-    uploaded.insert(uploaded.end(), {next.to_string(), next.to_string() + kVerifiedSuffix});
-    SKIFF_CHECK(files::write_created(options_.uploaded, uploaded));
+    SKIFF_CHECK(add_to_list(options_.uploaded, {next.to_string()}));
     return true;
   };
   SKIFF_CO_TRY(const bool is_due, co_await env_.blocking->run(prepare));
   if (!is_due) co_return Result<void>();
   const std::string name = next.to_string();
-  SKIFF_CO_CHECK(co_await options_.send_new(&bucket_, folder_prefix(options_.location) + name));
+  SKIFF_CO_TRY(const SnapshotContents contents,
+               co_await options_.send_new(&bucket_, folder_prefix(options_.location) + name));
+  lacking_ = join(contents.failures(), "; ");
+  // It was verified while it was written, but displaces no other until its volumes are recorded.
+  std::vector<std::string> marks = volume_marks(name, contents);
+  marks.push_back(name + kVerifiedSuffix);
+  SKIFF_CO_CHECK(
+      co_await env_.blocking->run([&] { return add_to_list(options_.uploaded, marks); }));
   remote_names->push_back(name);
   report_upload(name);
   co_return Result<void>();
@@ -163,7 +180,7 @@ Task<void> SnapshotUploader::run() {
     while (!due_) co_await changed_.wait();
     due_ = false;
     const Result<void> done = co_await reconcile();
-    failure_ = done ? "" : done.error().message;
+    failure_ = done ? lacking_ : done.error().message;
     on_result_(failure_);
     if (done) {
       backoff.reset();

@@ -40,10 +40,11 @@ class SnapshotUploader {
     std::function<Result<void>(const std::string& path)> recheck;  // as the scheduler's
     // If set, the bucket gets no local snapshots. Whenever one is newer than those in the bucket,
     // this takes another, with the volumes, and streams it to `key`.
-    std::function<Task<Result<void>>(s3::Bucket* bucket, std::string key)> send_new;
+    std::function<Task<Result<SnapshotContents>>(s3::Bucket* bucket, std::string key)> send_new;
     std::function<store::Revision()> revision;  // the current one, for the name of such a snapshot
   };
-  // `on_result` receives each attempt's error, or "" on success.
+  // `on_result` receives each attempt's error, or "" on success. A snapshot that has failed to
+  // include a volume is not retried, but has an error.
   SnapshotUploader(Env env, s3::Settings settings, Options options,
                    std::function<void(const std::string& failure)> on_result);
 
@@ -66,6 +67,7 @@ class SnapshotUploader {
   std::function<void(const std::string&)> on_result_;
   Signal changed_;
   bool due_ = true;
+  std::string lacking_;  // what the last snapshot with volumes has failed to include
   std::string failure_;
   std::string last_uploaded_;  // the newest uploaded snapshot
 };

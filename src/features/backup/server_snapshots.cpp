@@ -5,6 +5,7 @@
 #include <filesystem>
 
 #include "encrypted_snapshot.hpp"
+#include "restored_data.hpp"
 #include "s3_streams.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
@@ -100,6 +101,7 @@ ServerSnapshots::ServerSnapshots(Env env, const daemon::NodeOptions& options,
                                  store::Store& store)
     : env_(env),
       node_(options.node_name),
+      data_dir_(options.data_dir),
       directory_(scheduler.directory),
       is_scheduled_(scheduler.every > 0s),
       scheduler_(env, std::move(scheduler), std::move(save),
@@ -160,9 +162,20 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
   events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
   events_->start(group);
   group.spawn("end of snapshots", encryption_->interrupt_when_cancelled());
+  group.spawn("interrupted restore", clean_up_restore());
   group.spawn("snapshots", scheduler_.run());
   if (uploader_) group.spawn("copies of snapshots", uploader_->run());
   if (!uploader_ && is_wanted_) group.spawn("snapshot directory", locate_directory());
+}
+
+// The disk of the volumes may hang.
+Task<void> ServerSnapshots::clean_up_restore() {
+  IsolatedCalls calls(env_);
+  const auto clean_up = [data_dir = data_dir_]() -> Result<void> {
+    remove_staged_data(data_dir);
+    return {};
+  };
+  (void)co_await calls.run("clean up", IsolatedCalls::kNoLimit, clean_up);
 }
 
 // A network file system may be mounted late, or be gone.
@@ -178,17 +191,27 @@ Task<void> ServerSnapshots::locate_directory() {
   }
 }
 
-Task<Result<void>> ServerSnapshots::upload_with_volumes(s3::Bucket* bucket, std::string key) {
+Task<Result<SnapshotContents>> ServerSnapshots::upload_with_volumes(s3::Bucket* bucket,
+                                                                    std::string key) {
   SKIFF_CO_TRY(const store::SnapshotInfo state, co_await scheduler_.take_current());
   const ScopeExit remove(
       [&] { env_.blocking->post([path = state.path] { ::unlink(path.c_str()); }); });
-  co_return co_await upload_stream(
-      bucket, std::move(key),
-      std::bind_front(&SnapshotEncryption::stream_with_volumes, encryption_, state.path));
+  std::optional<Error> failure;
+  SnapshotEncryption::Contents contents;
+  const auto write = [&](const ByteSink& sink) -> Result<void> {
+    SKIFF_TRY(contents, encryption_->stream_with_volumes(state.path, failure, sink));
+    return {};
+  };
+  const Result<void> uploaded = co_await upload_stream(bucket, key, write);
+  if (uploaded) co_return std::move(*contents);
+  if (uploaded.error().code == Code::canceled) co_return uploaded.error();
+  failure = uploaded.error();  // the bucket may have room for the objects
+  SKIFF_CO_CHECK(co_await upload_stream(bucket, key, write));
+  co_return std::move(*contents);
 }
 
 std::vector<std::string> ServerSnapshots::notes() const {
-  std::vector<std::string> out = encryption_->volume_problems();
+  std::vector<std::string> out = encryption_->volume_notes();
   for (std::string& problem : out) problem = fmt::format("server {}: {}", node_, problem);
   if (is_wanted_ && !is_scheduled_) {
     out.push_back(fmt::format("server {} takes no snapshots; see --snapshot-schedule", node_));

@@ -41,11 +41,13 @@ class ServerSnapshots {
   ServerSnapshots(Env env, const daemon::NodeOptions& options, SnapshotSchedulerOptions scheduler,
                   SnapshotScheduler::Save save, store::Store& store);
   void report_result(const char* target, const std::string& failure);
-  Task<Result<void>> upload_with_volumes(s3::Bucket* bucket, std::string key);
+  Task<Result<SnapshotContents>> upload_with_volumes(s3::Bucket* bucket, std::string key);
   Task<void> locate_directory();
+  Task<void> clean_up_restore();
 
   Env env_;
   std::string node_;
+  std::string data_dir_;
   std::string directory_;
   bool is_wanted_ = false;  // Feature::ServerScope::only_copy
   bool is_scheduled_ = false;

@@ -46,8 +46,10 @@ struct SnapshotSchedulerOptions {
   // too large for check().
   bool has_volumes = false;
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
-  // snapshots are not encrypted.
-  std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
+  // snapshots are not encrypted. Returns the volumes, if it includes them.
+  std::function<Result<std::optional<SnapshotContents>>(const std::string& snapshot,
+                                                        const std::string& encrypted)>
+      encrypt;
   // Verifies a retained snapshot again, before it displaces an older one. Blocks. Required.
   std::function<Result<void>(const std::string& path)> recheck;
   // Returns the keys that a restore would find now, for report(). Blocks, and may outlive the
@@ -78,6 +80,7 @@ class SnapshotScheduler {
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
   // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
+  // A snapshot that has failed to include a volume is retained and not retried, but has an error.
   std::function<void(const std::string& failure)> on_result;
 
   // Runs the schedule until cancelled, resuming from the times of existing files. Skips snapshots
@@ -111,6 +114,7 @@ class SnapshotScheduler {
   std::size_t taken_ = 0;                       // index into `first_intervals`
   std::map<std::string, std::string> damaged_;  // errors by file name
   WallTime last_time_{};
+  std::string lacking_;  // what the last retained snapshot has failed to include
   std::string failure_;  // why the last attempt failed
 };
 

@@ -2,6 +2,8 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <atomic>
+#include <boost/asio/signal_set.hpp>
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
@@ -28,6 +30,7 @@
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
 #include "skiff/program/daemon/data_dir_lock.hpp"
+#include "skiff/program/daemon/process.hpp"
 #include "skiff/program/joining/token.hpp"
 #include "skiff/program/membership/certificates.hpp"
 #include "skiff/program/membership/cluster_pki.hpp"
@@ -219,6 +222,33 @@ Result<IncludedData> find_data(Env env, const SnapshotArguments& arguments,
   return out;
 }
 
+Task<void> wait_for_interruption(Env env, std::atomic<bool>* is_interrupted) {
+  asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  co_await signals.async_wait(asio::use_awaitable);
+  *is_interrupted = true;
+}
+
+// Credentials for backups may allow only writes.
+Task<Result<bool>> may_exist(s3::Bucket* bucket, std::string key) {
+  const auto objects = co_await bucket->list(key);
+  if (!objects && objects.error().code == Code::forbidden) co_return true;
+  if (!objects) co_return objects.error();
+  co_return std::ranges::count(*objects, key, &s3::Object::key) != 0;
+}
+
+// A signal ends it in a way that aborts the upload, whose parts would otherwise stay.
+Task<Result<void>> upload_unless_interrupted(
+    Env env, s3::Bucket* bucket, std::string key, IncludedData* data,
+    std::function<Result<void>(const ByteSink& sink)> write) {
+  std::atomic<bool> is_interrupted = false;
+  const Error interrupted{Code::canceled, "interrupted"};
+  if (data != nullptr)
+    data->node.proceed = [&] { return is_interrupted ? interrupted : Result<void>(); };
+  const auto uploaded = co_await race_for(upload_stream(bucket, std::move(key), std::move(write)),
+                                          wait_for_interruption(env, &is_interrupted));
+  co_return uploaded.value_or(interrupted);
+}
+
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const Passphrase passphrase, read_passphrase(arguments.passphrase_file, true));
   const bool is_remote = s3::ObjectUrl::has_scheme(arguments.path);
@@ -236,20 +266,25 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
   if (arguments.volumes) {
     SKIFF_CO_TRY(included, find_data(env, arguments, keys));
   }
-  const IncludedData* data = included ? &*included : nullptr;
+  IncludedData* data = included ? &*included : nullptr;
   EncryptedSnapshot saved;
   std::string path;
   if (is_remote) {
-    if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
     s3::Bucket bucket(env, location.bucket, arguments.s3);
+    if (!names_file(location)) {
+      location.key = folder_prefix(location) + encrypted_name(env, info);
+    } else if (included) {
+      SKIFF_CO_TRY(included->replaces, co_await may_exist(&bucket, location.key));
+    }
     const auto write = [&](const ByteSink& sink) -> Result<void> {
       SKIFF_TRY(saved, write_encrypted(*env.random, passphrase.text, keys, plain.path, data, sink));
       return {};
     };
-    SKIFF_CO_CHECK(co_await upload_stream(&bucket, location.key, write));
+    SKIFF_CO_CHECK(co_await upload_unless_interrupted(env, &bucket, location.key, data, write));
     path = location.to_string();
   } else {
     path = file_to_save(arguments.path, encrypted_name(env, info));
+    if (included) included->replaces = cmdutil::path_exists(path);
     SKIFF_CO_TRY(saved,
                  encrypt_snapshot(*env.random, passphrase.text, keys, plain.path, path, data));
   }
@@ -264,7 +299,8 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
         "the encryption keys come from a command and are not included; restore with "
         "--encryption-keys-command\n");
   }
-  co_return Result<void>();
+  if (!saved.contents || saved.contents->failures().empty()) co_return Result<void>();
+  co_return Error{Code::conflict, "failed to save all data; " + path + " has the rest"};
 }
 
 Task<Result<void>> save(Env env, SnapshotArguments arguments) {
@@ -453,6 +489,7 @@ Result<int> snapshot_main(cmdutil::CommandLine& line) {
                              {"salvage", {0, 1}},
                              {"ls", {0, 1}, {"output"}}}));
   arguments.verb = words[0];
+  daemon::raise_file_limit();  // each level of a volume's directories takes descriptors
   if (!arguments.storage_dir.empty())
     arguments.storage_dir = cmdutil::normal_path(arguments.storage_dir);
   if (words.size() > 1) arguments.path = words[1];

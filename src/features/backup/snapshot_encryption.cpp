@@ -30,33 +30,44 @@ ClusterKeys SnapshotEncryption::current_keys() const {
   return keys;
 }
 
-Result<void> SnapshotEncryption::record(const Result<EncryptedSnapshot>& written) const {
+Result<SnapshotEncryption::Contents> SnapshotEncryption::record(
+    const Result<EncryptedSnapshot>& written) const {
   if (!written) return written.error();
-  if (!written->contents) return {};
+  const Contents& contents = written->contents;
+  if (!contents) return contents;
   log::info("backup", "volumes saved",
-            {{"contents", written->contents->summary()},
-             {"longest_pause_ms", written->contents->longest_pause_ms}});
-  last_contents_.store(std::make_shared<const SnapshotContents>(*written->contents));
-  for (const std::string& problem : volume_problems()) log::warn("backup", problem);
-  return {};
+            {{"contents", contents->summary()}, {"longest_pause_ms", contents->longest_pause_ms}});
+  last_contents_.store(std::make_shared<const SnapshotContents>(*contents));
+  for (const std::string& problem : contents->problems()) log::warn("backup", problem);
+  return contents;
 }
 
-Result<void> SnapshotEncryption::write_file(const std::string& snapshot,
-                                            const std::string& path) const {
+Result<SnapshotEncryption::Contents> SnapshotEncryption::write_file(const std::string& snapshot,
+                                                                    const std::string& path) const {
   SKIFF_TRY(const Passphrase passphrase, read_passphrase(passphrase_file_, true));
   return record(encrypt_snapshot(random_, passphrase.text, current_keys(), snapshot, path));
 }
 
-Result<void> SnapshotEncryption::write_file_with_volumes(const std::string& snapshot,
-                                                         const std::string& path) const {
+Result<SnapshotEncryption::Contents> SnapshotEncryption::write_file_with_volumes(
+    const std::string& snapshot, const std::string& path) const {
   SKIFF_TRY(const Passphrase passphrase, read_passphrase(passphrase_file_, true));
-  return record(encrypt_snapshot(random_, passphrase.text, current_keys(), snapshot, path, &data_));
+  IncludedData data = data_;
+  const auto write = [&] {
+    return record(
+        encrypt_snapshot(random_, passphrase.text, current_keys(), snapshot, path, &data));
+  };
+  Result<Contents> written = write();
+  if (written || written.error().code == Code::canceled) return written;
+  data.node.failure = written.error();
+  return write();
 }
 
-Result<void> SnapshotEncryption::stream_with_volumes(const std::string& snapshot,
-                                                     const ByteSink& sink) const {
+Result<SnapshotEncryption::Contents> SnapshotEncryption::stream_with_volumes(
+    const std::string& snapshot, std::optional<Error> failure, const ByteSink& sink) const {
   SKIFF_TRY(const Passphrase passphrase, read_passphrase(passphrase_file_, true));
-  return record(write_encrypted(random_, passphrase.text, current_keys(), snapshot, &data_, sink));
+  IncludedData data = data_;
+  data.node.failure = std::move(failure);
+  return record(write_encrypted(random_, passphrase.text, current_keys(), snapshot, &data, sink));
 }
 
 // The state in an encrypted snapshot was verified when it was written, and the encryption detects
@@ -72,9 +83,9 @@ Result<void> SnapshotEncryption::recheck(const std::string& path) const {
   return {};
 }
 
-std::vector<std::string> SnapshotEncryption::volume_problems() const {
+std::vector<std::string> SnapshotEncryption::volume_notes() const {
   const auto contents = last_contents_.load();
-  return contents ? contents->problems() : std::vector<std::string>();
+  return contents ? contents->notes() : std::vector<std::string>();
 }
 
 Task<void> SnapshotEncryption::interrupt_when_cancelled() {

@@ -15,20 +15,26 @@ class SnapshotEncryption {
   // The file is read each time: a new passphrase counts from the next snapshot on.
   SnapshotEncryption(const Feature::ServerContext& server, std::string passphrase_file);
 
-  Result<void> write_file(const std::string& snapshot, const std::string& path) const;
-  Result<void> write_file_with_volumes(const std::string& snapshot, const std::string& path) const;
-  Result<void> stream_with_volumes(const std::string& snapshot, const ByteSink& sink) const;
+  // Empty if a snapshot has only objects and keys.
+  using Contents = std::optional<SnapshotContents>;
+  Result<Contents> write_file(const std::string& snapshot, const std::string& path) const;
+  // If that fails, as on a disk that is too small, it saves the objects and lists the rest.
+  Result<Contents> write_file_with_volumes(const std::string& snapshot,
+                                           const std::string& path) const;
+  // See NodeData::failure.
+  Result<Contents> stream_with_volumes(const std::string& snapshot, std::optional<Error> failure,
+                                       const ByteSink& sink) const;
   // Verifies a retained snapshot, which need not be encrypted.
   Result<void> recheck(const std::string& path) const;
 
-  // SnapshotContents::problems() of the last snapshot with volumes.
-  std::vector<std::string> volume_problems() const;
+  // SnapshotContents::notes() of the last snapshot with volumes.
+  std::vector<std::string> volume_notes() const;
   // Once this task is cancelled, work on volumes fails, so that it does not delay the server's end.
   Task<void> interrupt_when_cancelled();
 
  private:
   ClusterKeys current_keys() const;
-  Result<void> record(const Result<EncryptedSnapshot>& written) const;
+  Result<Contents> record(const Result<EncryptedSnapshot>& written) const;
 
   Random& random_;
   const membership::Encryption& encryption_;

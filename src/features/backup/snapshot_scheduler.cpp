@@ -6,9 +6,11 @@
 #include "encrypted_snapshot.hpp"
 #include "skiff/lib/base/created_files.hpp"
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "snapshot.hpp"
 #include "snapshot_checks.hpp"
+#include "volume_retention.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -48,7 +50,9 @@ Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
     }
   }
   present.insert(names.begin(), names.end());
-  return files::write_created(options.created, {present.begin(), present.end()});
+  std::vector<std::string> list(present.begin(), present.end());
+  keep_volume_marks(created, list);
+  return files::write_created(options.created, list);
 }
 
 std::uint64_t size_or_zero(const std::string& path) {
@@ -83,9 +87,16 @@ Result<void> set_aside(const SnapshotSchedulerOptions& options,
   return {};
 }
 
+Result<void> record_volumes(const SnapshotSchedulerOptions& options, const std::string& name,
+                            const SnapshotContents& contents) {
+  SKIFF_TRY(std::vector<std::string> created, files::read_created(options.created));
+  std::ranges::move(volume_marks(name, contents), std::back_inserter(created));
+  return files::write_created(options.created, created);
+}
+
 // Deletes this server's snapshots that are older than `keep` verified ones, of which `newest` is
 // one, or beyond the limits. Up to `keep` that fail stay too, because they may only need an
-// earlier passphrase or key.
+// earlier passphrase or key; and so do the last `keep` with each volume.
 Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std::string& newest) {
   SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
   std::vector<std::string> own;
@@ -112,10 +123,12 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
     log::warn("backup", "a retained snapshot failed verification", {{"error", usable.error()}});
     return ++failed <= options.keep;
   };
+  const std::set<std::string> last_copies = last_volume_copies(created, newest, options.keep);
   for (const std::string& name : own) {
     const std::string path = options.directory + "/" + name;
     std::error_code ec;
-    if (is_retained(path) || !fs::remove(path, ec)) kept.push_back(name);
+    if (is_retained(path) || last_copies.contains(name) || !fs::remove(path, ec))
+      kept.push_back(name);
   }
   return files::write_created(options.created, kept);
 }
@@ -210,20 +223,28 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   // A download must be possible while the data directory, which holds the list, is full.
   if (!prepared && kept) co_return prepared.error();
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain, kept ? options_.min_free_percent : 0));
+  std::optional<SnapshotContents> contents;
+  const auto encrypt = [&]() -> Result<void> {
+    SKIFF_TRY(contents, options_.encrypt(plain, path));
+    return {};
+  };
   const auto finish = [&, &options = options_]() -> Result<void> {
     const Result<SnapshotInfo> verified = verify_snapshot(plain, options.encryptor);
     Result<void> done;
     if (!verified) done = verified.error();
-    if (done && encrypted) done = options.encrypt(plain, path);
+    if (done && encrypted) done = encrypt();
     std::error_code ec;
     if (!done || encrypted) fs::remove(plain, ec);
     if (!done || !kept) return done;
     if (encrypted && !options.has_volumes) record_checksum(path, options.created);
-    return prune_snapshots(options, fs::path(path).filename());
+    const std::string name = fs::path(path).filename();
+    if (contents) SKIFF_CHECK(record_volumes(options, name, *contents));
+    return prune_snapshots(options, name);
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
   if (!kept) co_return info;
   info.path = path;
+  lacking_ = contents ? join(contents->failures(), "; ") : "";
   last_revision_ = info.revision;
   last_time_ = info.time;
   ++taken_;
@@ -246,7 +267,7 @@ Task<Result<void>> SnapshotScheduler::catch_up() {
 Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
   Result<SnapshotInfo> done = co_await take_exclusively(temporary);
   if (temporary) co_return done;
-  failure_ = done ? "" : done.error().message;
+  failure_ = done ? lacking_ : done.error().message;
   if (on_result) on_result(failure_);
   co_return done;
 }

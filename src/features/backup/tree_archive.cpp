@@ -4,6 +4,7 @@
 #include <archive_entry.h>
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/mman.h>
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -13,6 +14,7 @@
 
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/atomic_file.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/file_system.hpp"
 
 namespace skiff::backup {
@@ -21,6 +23,9 @@ namespace {
 constexpr off_t kArchiveChunkBytes = 16 * Extents::kBlockBytes;
 constexpr std::size_t kMaxExtents = 32'768;
 constexpr std::size_t kHoleBytes = 4096;  // the shortest hole
+// Each takes seconds to minutes: the holes that libarchive is given, and those that are read as
+// zeros because there are too many.
+constexpr off_t kMaxDataOffset = off_t{1} << 50, kMaxIncludedHoles = off_t{1} << 38;
 // libarchive cuts a longer path of a sparse file to fit a ustar header, so the entry also has it as
 // an extended attribute, in a namespace that no file system has.
 constexpr std::size_t kMaxSparsePath = 99;
@@ -126,6 +131,19 @@ bool punch_hole(int fd, off_t offset, std::size_t length) {
                      static_cast<off_t>(length)) == 0;
 }
 
+// libarchive wants bytes for a hole too, and drops them. A mapping that nobody reads takes no
+// memory, so the steps can be large.
+Result<void> skip_hole(off_t bytes, std::string_view buffer, const ByteSink& write) {
+  if (bytes <= std::ssize(buffer)) return write(buffer.substr(0, clamp_size(bytes)));
+  const std::size_t step = clamp_size(std::min(bytes, off_t{1} << 27));
+  void* zeros = ::mmap(nullptr, step, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (zeros == MAP_FAILED) return errno_error(errno, "failed to skip a hole");
+  const ScopeExit unmap([&] { ::munmap(zeros, step); });
+  for (; bytes > 0; bytes -= static_cast<off_t>(step))
+    SKIFF_CHECK(write({static_cast<const char*>(zeros), std::min(step, clamp_size(bytes))}));
+  return {};
+}
+
 }  // namespace
 
 ByteSource read_from(int fd, std::string name) {
@@ -145,16 +163,24 @@ Extents Extents::of_size(off_t size) {
 
 Result<Extents> Extents::of_data(int fd, const sys::TreeEntry& entry) {
   if (entry.size <= kBlockBytes) return of_size(entry.size);
+  const auto too_sparse = [&] {
+    return invalid("failed to read " + entry.path + ": its holes are too large or too many");
+  };
   Extents out;
+  off_t included_holes = 0;
   for (off_t at = 0; at < entry.size;) {
     const off_t data = ::lseek(fd, at, SEEK_DATA);
     const off_t hole = data < 0 ? data : ::lseek(fd, data, SEEK_HOLE);
     if ((hole < 0 && errno == ENXIO) || data >= entry.size) break;  // only a hole is left
     if (hole < 0) return errno_error(errno, "failed to read " + entry.path);
     const off_t last = std::max(data, hole - 1);
+    if (last > kMaxDataOffset) return too_sparse();
     at = std::min(entry.size, last - last % kBlockBytes + kBlockBytes);
     out.add({data - data % kBlockBytes, at});
+    included_holes -= at - (data - data % kBlockBytes);
   }
+  for (const auto [begin, end] : out.ranges()) included_holes += end - begin;
+  if (included_holes > kMaxIncludedHoles) return too_sparse();
   return out;
 }
 
@@ -191,7 +217,9 @@ Result<std::unique_ptr<ArchiveWriter>> ArchiveWriter::open(ByteSink sink, Compre
   archive* a = out->archive_.get();
   const bool compresses = compression == Compression::zstd;
   if (archive_write_set_format_pax(a) != ARCHIVE_OK ||
-      archive_write_set_options(a, "pax:hdrcharset=BINARY") != ARCHIVE_OK ||
+      // libarchive escapes the name in a SCHILY.xattr record too, but does not undo that.
+      archive_write_set_options(a, "pax:hdrcharset=BINARY,pax:xattrheader=LIBARCHIVE") !=
+          ARCHIVE_OK ||
       (compresses && (archive_write_add_filter_zstd(a) != ARCHIVE_OK ||
                       archive_write_set_options(a, "zstd:compression-level=1") != ARCHIVE_OK)) ||
       archive_write_set_bytes_per_block(a, 0) != ARCHIVE_OK ||
@@ -254,20 +282,28 @@ Result<void> ArchiveWriter::add_whole(const sys::TreeEntry& entry, int fd) {
 Result<void> ArchiveWriter::add_extents(const sys::TreeEntry& entry, const Extents& extents,
                                         const ReadContent& read) {
   SKIFF_CHECK(write_header(entry, extents));
-  // libarchive writes the list of extents only with the first byte.
-  if (entry.size > 0 && extents.ranges().empty()) return write_data({buffer_.data(), 1});
-  off_t at = 0;
-  for (const auto [begin, end] : extents.ranges()) {
-    while (at < end) {
-      // libarchive wants bytes for a hole too, and drops them.
-      const bool is_hole = at < begin;
-      const std::span<char> chunk = chunk_of(buffer_, (is_hole ? begin : end) - at);
-      if (!is_hole) SKIFF_CHECK(read(at, chunk));
-      SKIFF_CHECK(write_data({chunk.data(), chunk.size()}));
-      at += static_cast<off_t>(chunk.size());
+  const auto write_content = [&]() -> Result<void> {
+    off_t at = 0;
+    for (const auto [begin, end] : extents.ranges()) {
+      if (at < begin)
+        SKIFF_CHECK(skip_hole(begin - at, buffer_, [this](auto b) { return write_data(b); }));
+      for (at = begin; at < end;) {
+        const std::span<char> chunk = chunk_of(buffer_, end - at);
+        SKIFF_CHECK(read(at, chunk));
+        SKIFF_CHECK(write_data({chunk.data(), chunk.size()}));
+        at += static_cast<off_t>(chunk.size());
+      }
     }
+    return {};
+  };
+  const Result<void> written = write_content();
+  // libarchive writes the list of extents only with the first byte. It fills the rest of an entry
+  // with zeros, so the archive can go on after a file that is unreadable.
+  if (entry.size > 0 && (!written || extents.ranges().empty())) {
+    const Result<void> begun = write_data({"", 1});
+    if (written) return begun;
   }
-  return {};
+  return written;
 }
 
 Result<void> ArchiveWriter::add_text(sys::TreeEntry entry, std::string_view content) {

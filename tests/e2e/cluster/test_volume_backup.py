@@ -1,5 +1,6 @@
 """Snapshots with volumes and imported images."""
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -9,14 +10,13 @@ import signal
 import socket
 import stat
 import subprocess
-import tempfile
 
 import pytest
 
 import node_state
 import sandbox
 from age import PASSPHRASE, age
-from clusters import Cluster, status_of
+from clusters import Cluster, status_of, wait_for_status
 from common import SKIFF, run, sh, text_of, wait_for
 from manifests import busybox_pod
 from nodes import Server
@@ -85,6 +85,7 @@ def add_unusual_files(root):
     (root / "link").chmod(0o4750)
     for path in (root, root / "link"):
         os.setxattr(path, "user.note", b"\0binary")
+        os.setxattr(path, "user.a b=" + "\u00e4" * 100, b"")
 
 
 def test_a_new_machine_runs_the_application_with_its_data(secret, tmp_path):
@@ -118,8 +119,10 @@ def test_a_new_machine_runs_the_application_with_its_data(secret, tmp_path):
     a, b = ((storage / log.parent.name / "log").stat().st_size for log in logs)
     assert b >= before and a - b in (0, len("line\n"))
     assert len(os.listdir(storage)) == 3
+    (storage / ".restoring/first").mkdir(parents=True)  # as a restore that was killed leaves it
     new.start()
     wait_exec(new.api, "app")
+    wait_for("the clean-up", lambda: not (storage / ".restoring").exists())
     assert new.api.sh("app", "cat /v/link") == "secret"
     assert new.api.names("node") == ["old"] != [socket.gethostname()]
     assert not (new.data / "damaged").exists() and "damaged" not in new.log()
@@ -171,20 +174,24 @@ def test_a_restore_keeps_what_it_replaces_and_a_failed_one_changes_nothing(serve
 
 
 @contextlib.contextmanager
-def stopped_while_paused(server, pod, *arguments):
-    """Stops `skiff snapshot save` as soon as it has frozen the pod. Yields its process ID and is_frozen()."""
+def stopped_while_paused(server, pod, *arguments, reading=None):
+    """Stops `skiff snapshot save` as soon as it has frozen the pod, or when its second pass reaches the file `reading`.
+
+    Yields its process ID and is_frozen()."""
     uid = pod["metadata"]["uid"]
     patterns = f"freezer/**/pod{uid}/freezer.state", f"unified/**/pod{uid}/cgroup.freeze"
     control = [path for pattern in patterns for path in node_state.find_groups(pattern, "/run/skiff/cgroup")][0]
     frozen = "FROZEN\n" if control.name == "freezer.state" else "1\n"
-    strace = ["strace", "-o", os.devnull, "-P", control, "-e", "inject=write:signal=STOP:when=1"]
+    call = "flistxattr:when=2" if reading else "write:when=1"
+    strace = ["strace", "-o", os.devnull, "-P", reading or control, "-e", f"inject={call}:signal=STOP"]
     with subprocess.Popen([*strace, SKIFF, "snapshot", "save", "--data-dir", server.data, *arguments]) as tracer:
         wait_for("the pause", lambda: text_of(control) == frozen)
         (pid,) = node_state.children_of(tracer.pid)
         try:
             yield pid, lambda: text_of(control) == frozen
         finally:
-            os.kill(pid, signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
 
 
 @pytest.mark.full
@@ -197,6 +204,7 @@ def test_a_paused_pod_is_resumed_and_not_restarted(server, secret, tmp_path):
     clock = busybox_pod("clock", container={"readinessProbe": {"exec": {"command": ["true"]}, **often}})
     server.api.create(clock, claim("app"), pod_with("app", claimed("app"), "exec httpd -f -h /etc", probes))
     pod = server.api.wait_ready("app")
+    file = volume_of(server, "app") / "file"
 
     def wait_for_probes(name, count):
         def succeeded():
@@ -223,6 +231,14 @@ def test_a_paused_pod_is_resumed_and_not_restarted(server, secret, tmp_path):
     with stopped_while_paused(server, pod, *arguments) as (_, is_frozen):
         pass
     wait_for("the end of the pause", lambda: not is_frozen())
+
+    file.write_text("text")
+    with stopped_while_paused(server, pod, *arguments, reading=file) as (pid, is_frozen):
+        wait_for("the end of a stalled pause", lambda: not is_frozen(), pause=0.5)
+        os.kill(pid, signal.SIGCONT)
+        wait_for("the snapshot", lambda: list(tmp_path.glob("*.age")))
+    assert not is_frozen()
+    assert "the snapshot stalled" in server.skiff("snapshot", "ls", tmp_path, secret).stdout
 
 
 @pytest.mark.full
@@ -254,13 +270,93 @@ def test_scheduled_volumes_are_streamed_to_s3(secret, tmp_path):
     wait_exec(new.api, "app")
     assert new.api.sh("app", "cat /v/new") == "only the volume has changed"
 
-    # A volume that cannot be read ends an upload, and leaves no object.
-    (other_disk / volume.name / "mount").mkdir()
-    with tempfile.TemporaryDirectory() as source:
-        run("mount", "--bind", source, other_disk / volume.name / "mount")
-        failed = new.skiff("snapshot", "save", "s3://backups/manual", "--volumes", secret, *s3.flags, ok=False)
-        run("umount", other_disk / volume.name / "mount")
-    assert "it is a mount point" in failed.stderr and len(s3.objects) == 1
+    # An interrupted upload leaves no parts.
+    def interrupt():
+        if s3.parts:
+            s3.accepts_part = lambda: True
+            save.send_signal(signal.SIGINT)
+        return True
+
+    s3.accepts_part = interrupt
+    command = [SKIFF, "snapshot", "save", "s3://backups/manual", "--volumes", secret, "--data-dir", new.data]
+    save = subprocess.Popen([*command, *s3.flags])
+    assert save.wait() == 1
+    assert len(s3.objects) == 1 and 1 not in s3.parts.get("one", {})  # the second may arrive after the abort
+
+
+@pytest.mark.full
+def test_a_bad_volume_costs_only_itself(server, secret, tmp_path):
+    good, mount, lease, deep = (start_with_volume(server, name) for name in ("good", "mount", "lease", "deep"))
+    deepest = "/".join("d" * 1000)
+    run("mkdir", "-p", deepest, cwd=good)
+    run("mkdir", "-p", deepest + "/d", cwd=deep)
+    (good / deepest / "file").write_text("deep")
+    (good / "original").touch()
+    for number in range(20_000):  # more names than a walk keeps in memory
+        os.link(good / "original", good / f"{number:0250}")
+    (point := mount / os.fsdecode(b"\xff\n")).mkdir()
+    run("mount", "--bind", tmp_path, point)
+    (earlier := tmp_path / "earlier.age").write_text("the last copy")
+    signal.signal(signal.SIGIO, signal.SIG_IGN)
+    with open(lease / "file", "w") as leased:
+        fcntl.fcntl(leased, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        saved = server.skiff("snapshot", "save", tmp_path, "--volumes", secret, ok=False)
+    assert saved.returncode == 1 and "it has 1 of 4 volumes" in saved.stdout
+    for cause in ("it is a mount point", "temporarily unavailable", "nested too deeply"):
+        assert cause in saved.stderr
+    assert "is kept" in server.skiff("snapshot", "save", earlier, "--volumes", secret, ok=False).stderr
+    assert earlier.read_text() == "the last copy"
+    run("umount", point)
+    (first,) = tmp_path.glob("skiff-*")
+
+    new = Server()
+    restored = run("prlimit", "--nofile=1000:", SKIFF, "snapshot", "restore", tmp_path, secret, "--data-dir", new.data)
+    assert restored.stderr.count("the snapshot lacks volume") == 3 and f"restored {first}:" in restored.stdout
+    assert os.listdir(new.data / "storage") == [good.name]
+    assert (new.data / "storage" / good.name / deepest / "file").read_text() == "deep"
+    assert (new.data / "storage" / good.name / "original").stat().st_nlink == 20_001
+
+    # A later snapshot has only objects, and is then damaged.
+    server.skiff("snapshot", "save", tmp_path, secret)
+    good.rename(tmp_path / "moved")
+    warnings = Server().skiff("snapshot", "restore", tmp_path, secret).stderr
+    assert f"this machine lacks volume {good.name} (default/good)" in warnings and str(first) in warnings
+    os.truncate(max(tmp_path.glob("skiff-*")), 5000)
+    assert str(first) in Server().skiff("snapshot", "restore", tmp_path, secret, ok=False).stderr
+    run("rm", "-r", tmp_path / "moved", deep / "d", new.data / "storage")  # too deep for Python
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("place", ["directory", "s3"])
+def test_the_last_copy_of_a_volume_outlasts_snapshots_that_lack_it(server, secret, tmp_path, place):
+    volume = start_with_volume(server)
+    (volume / "file").write_bytes(data := os.urandom(9 << 20))
+    s3, disk = S3(tmp_path, 9443), tmp_path / "disk"
+    disk.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=20m", "none", disk)  # too small for two with the volume
+    flags = ["--snapshot-volumes", secret.replace("--", "--snapshot-"), "--snapshot-schedule=1h"]
+    flags += ["--snapshot-retention=1", f"--snapshot-dir={disk}"]
+    server.restart(*flags, *(["--snapshot-s3=s3://backups", *s3.flags] if place == "s3" else []))
+
+    def names():
+        return sorted(s3.objects if place == "s3" else (path.name for path in disk.glob("*.age")))
+
+    def take(cause):
+        newest = names()[-1]
+        server.api.expect(200, "POST", "/skiff/v1/snapshots")
+        wait_for_status(server, rf"failed to \w+ snapshot: the snapshot lacks volume {volume.name}.*({cause})")
+        assert len(names()) == 2 and names()[0] == complete and names()[1] > newest
+
+    (complete,) = wait_for("a snapshot", names)
+    s3.accepts_part = lambda: False
+    (volume / "more").write_bytes(os.urandom(3 << 20))
+    take("No space left|QuotaExceeded")
+    volume.rename(tmp_path / "lost")
+    take("No such file")
+    new = Server()
+    new.skiff("snapshot", "restore", f"{'s3://backups' if place == 's3' else disk}/{complete}", secret, *s3.flags)
+    assert (new.data / "storage" / volume.name / "file").read_bytes() == data
+    run("umount", "--lazy", disk)
 
 
 @pytest.mark.full

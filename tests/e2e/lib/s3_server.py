@@ -107,6 +107,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.headers["Content-MD5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
             return self.refuse(400, "InvalidDigest")
         if "uploadId" in query:
+            if not store.accepts_part():
+                return self.refuse(400, "QuotaExceeded")
             store.parts.setdefault(query["uploadId"], {})[int(query["partNumber"])] = body
         else:
             store.objects[key] = body
@@ -122,8 +124,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         store.objects[key] = b"".join(parts[n] for n in numbers)
         return self.respond(200, "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>")
 
-    def on_delete(self, store, key, *_):
-        store.objects.pop(key, None)
+    def on_delete(self, store, key, query, _):
+        if "uploadId" in query:
+            store.parts.pop(query["uploadId"], None)
+        else:
+            store.objects.pop(key, None)
         return self.respond(204)
 
 
@@ -132,6 +137,7 @@ class S3:
 
     def __init__(self, directory, port, bucket="backups", ip="127.0.0.1"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False
+        self.accepts_part = lambda: True
         self.region, self.redirects = REGION, {}  # the URLs that other buckets have moved to
         self.tokens, self.signers = {KEY_ID: None}, []  # session tokens by key ID; the key IDs of all requests
         self.certificate, self.credentials = f"{directory}/s3.crt", f"{directory}/s3.keys"

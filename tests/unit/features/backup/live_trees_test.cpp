@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <random>
 
+#include "data_archive.hpp"
 #include "restored_data.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "support/fixture.hpp"
@@ -84,16 +85,16 @@ struct Copy {
   }
   void write_first() {
     const auto writer = ArchiveWriter::open(append_to(first), Compression::none);
-    auto written = LiveTreeCopy::write_first({{"v", volume}}, "", **writer, proceed);
+    auto written = LiveTreeCopy::write_first({"v", volume}, "", **writer, proceed);
     REQUIRE(test::ok(written));
     REQUIRE(test::ok((*writer)->close()));
     copy.emplace(std::move(*written));
   }
   // Returns the size of the changes.
   std::uint64_t check_restore() {
-    const auto changes = copy->write_changes();
+    const auto changes = copy->write_changes(start_watching_writes(), proceed);
     REQUIRE(test::ok(changes));
-    CHECK(changes->unsettled.empty());
+    CHECK(changes->is_settled);
     auto out = LiveTreeExtractor::create(dir.path + "/to", dir.path + "/first");
     const auto reader = ArchiveReader::open(source_of(first), Compression::none);
     while (const auto entry = (*reader)->next().value())
@@ -147,12 +148,23 @@ TEST_CASE("a tree that is written to during the second pass is reported") {
   const std::string file = c.volume + "/file";
   REQUIRE(test::ok(files::write_private(file, "text")));
   c.proceed = [&] {
-    ::usleep(20'000);  // file times have the granularity of a timer tick
     fs::resize_file(file, fs::file_size(file) + 1);
     return Result<void>();
   };
   c.write_first();
-  CHECK(c.copy->write_changes().value().unsettled == std::set<std::string>{"v"});
+  CHECK_FALSE(c.copy->write_changes(start_watching_writes(), c.proceed).value().is_settled);
+}
+
+TEST_CASE("a rename that hides a file from the second pass is reported") {
+  Copy c;
+  for (const char* name : {"/a", "/b"})
+    REQUIRE(test::ok(files::write_private(c.volume + name, "text")));
+  c.proceed = [&] {
+    if (c.copy) (void)::rename((c.volume + "/b").c_str(), (c.volume + "/c").c_str());
+    return Result<void>();
+  };
+  c.write_first();
+  CHECK_FALSE(c.copy->write_changes(start_watching_writes(), c.proceed).value().is_settled);
 }
 
 std::string archive_of(const std::vector<sys::TreeEntry>& entries,
@@ -203,6 +215,15 @@ TEST_CASE("a snapshot's volumes and images cannot be written outside their direc
   }
   const std::string valid = archive_of({first_root}, archive_of({root, entry("v/f", S_IFREG)}));
   CHECK(test::ok(RestoredData(data, data + "/storage").extract(source_of(valid))));
+}
+
+TEST_CASE("the check of a snapshot's data reads the changes of each volume") {
+  const sys::TreeEntry root{.path = "v", .mode = S_IFDIR}, file{.path = "v/f", .mode = S_IFREG};
+  const std::string changes = archive_of({root, file});
+  CHECK(check_data_archive(source_of(archive_of({}, changes))).value() ==
+        std::set<std::string>{"v"});
+  const std::string cut = changes.substr(0, changes.find("written") + 1);
+  CHECK_FALSE(check_data_archive(source_of(archive_of({}, cut))).has_value());
 }
 
 }  // namespace

@@ -211,6 +211,34 @@ TEST_CASE("damaged snapshots displace no intact one, and do not accumulate") {
   CHECK(b.kept().size() == 2);
 }
 
+TEST_CASE("snapshots that lack a volume do not displace the last ones that have it") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  SnapshotContents contents;
+  SnapshotSchedulerOptions options = b.options(0s, 2);
+  options.owner = "node-1";
+  options.encrypt = [&](const std::string& from, const std::string& to) {
+    fs::copy_file(from, to);
+    return Result<std::optional<SnapshotContents>>(std::optional(contents));
+  };
+  SnapshotScheduler scheduler(b.env, options, b.saving(), [&] { return b.store->revision(); });
+  std::vector<std::string> names;
+  const auto take = [&](int count, SnapshotContents with) {
+    contents = std::move(with);
+    for (int i = 0; i < count; ++i)
+      names.push_back(fs::path(b.run(scheduler.take(false)).value().path).filename());
+  };
+  const VolumeEntry one{"one", "", "gone"}, two{"two", "", "gone"};
+  take(3, {.volumes = {one, two}});
+  take(3, {.volumes = {two}, .failed = {one}});
+  CHECK(scheduler.failure() == "the snapshot lacks volume one: gone");
+  take(3, {.omitted = {two}, .failed = {one}});
+  CHECK(b.kept() == std::vector{names[1], names[2], names[4], names[5], names[7], names[8]});
+  take(1, {.volumes = {one}});  // the other was deleted
+  CHECK(b.kept() == std::vector{names[2], names[8], names[9]});
+  CHECK(scheduler.failure().empty());
+}
+
 TEST_CASE("a new cluster gets its first snapshots sooner, and none without a change") {
   Fixture b;
   b.open(store::make_memory_log());
