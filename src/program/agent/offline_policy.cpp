@@ -1,5 +1,7 @@
 #include "offline_policy.hpp"
 
+#include <algorithm>
+
 #include "skiff/api/views/core.hpp"
 
 namespace skiff::agent {
@@ -14,18 +16,24 @@ bool has_same_definition(T a, T b) {
          a.annotations().json() == b.annotations().json() && a.spec().json() == b.spec().json();
 }
 
-// Conditions, container states and tokens change all day, and a start can do with older ones.
-bool is_routine_change(const api::Object& before, const api::Object& now) {
-  if (now.kind() == "Node") {
-    const Node a(before.root()), b(now.root());
-    return has_same_definition(a, b) &&
-           a.status().addresses().json() == b.status().addresses().json();
+// The members of a status that change all day, and for which a start can do with older values.
+constexpr std::string_view kRoutineStatus[] = {"conditions", "containerStatuses", "images",
+                                               "initContainerStatuses"};
+
+api::Value lasting_status(const api::Object& object) {
+  api::Value out = api::Value::object();
+  for (const auto& [name, value] : object.root()["status"].members()) {
+    if (!std::ranges::contains(kRoutineStatus, name)) out.set(name, value);
   }
-  if (now.kind() != "Pod") return now.kind() == "TokenRequest";
-  const Pod a(before.root()), b(now.root());
-  return has_same_definition(a, b) && a.status().phase() == b.status().phase() &&
-         a.status().start_time() == b.status().start_time() &&
-         a.status().pod_ips().json() == b.status().pod_ips().json();
+  return out;
+}
+
+bool is_routine_change(const api::Object& before, const api::Object& now) {
+  if (now.kind() != "Node" && now.kind() != "Pod") return now.kind() == "TokenRequest";
+  const bool is_defined_alike = now.kind() == "Node"
+                                    ? has_same_definition(Node(before.root()), Node(now.root()))
+                                    : has_same_definition(Pod(before.root()), Pod(now.root()));
+  return is_defined_alike && lasting_status(before) == lasting_status(now);
 }
 
 bool is_same_version(const api::Object& a, const api::Object& b) {

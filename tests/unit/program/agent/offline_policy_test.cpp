@@ -28,10 +28,27 @@ TEST_CASE("the offline cache writes a change as soon as a reboot would need it")
   CHECK(urgency_of(CachedPods::long_running, true, first, first) == Urgency::none);
   CHECK(urgency_of(CachedPods::long_running, true, first, nullptr) == Urgency::durable);
   CHECK(urgency_of(CachedPods::long_running, false, first, nullptr) == Urgency::throttled);
-  CHECK(change([](auto p) { p.status().set_message("restarted"); }) == Urgency::lazy);
+  CHECK(change([](auto p) { p.status().container_statuses().add(); }) == Urgency::lazy);
+  CHECK(change([](auto p) { p.status().resource_claim_statuses().add(); }) == Urgency::throttled);
   CHECK(change([](auto p) { p.metadata().labels().set("a", "b"); }) == Urgency::throttled);
   CHECK(change([](auto p) { p.metadata().set_uid("2"); }) == Urgency::durable);
   CHECK(change([](auto p) { p.status().set_phase("Failed"); }) == Urgency::durable);
+}
+
+TEST_CASE("the offline cache soon has the volumes that are attached to its node") {
+  const auto node = [](const char* version, auto change) {
+    api::Document<api::corev1::Node> out;
+    out.edit().set_api_version("v1").set_kind("Node").metadata().set_resource_version(version);
+    change(out.edit().status());
+    return api::Object::make(std::move(out).release());
+  };
+  const auto change = [&](auto edit) {
+    return urgency_of(CachedPods::autonomous, false, node("1", [](auto) {}), node("2", edit));
+  };
+  CHECK(change([](auto s) { s.conditions().add().set_type("Ready"); }) == Urgency::lazy);
+  CHECK(change([](auto s) { s.volumes_attached().add().set_name("a"); }) == Urgency::throttled);
+  CHECK(change([](auto s) { s.set_volumes_in_use(std::vector<std::string>{"a"}); }) ==
+        Urgency::throttled);
 }
 
 TEST_CASE("only an agent's offline cache stores the pods of Jobs") {
