@@ -5,9 +5,9 @@ import pytest
 
 from clusters import FEW_ELECTIONS, MAPS, Cluster, http_status, wait_for_status
 from common import wait_for
-from manifests import manifest
+from manifests import BUSYBOX, manifest
 from nodes import API_ONLY, Server
-from pods import claim_and_pod
+from pods import claim_and_pod, wait_exec
 from x509 import NEW_KEY, openssl
 
 pytestmark = pytest.mark.isolated
@@ -97,3 +97,34 @@ def test_a_claim_that_a_restore_has_lost_gets_its_data_back():
     delete("lost")
     create("lost")
     assert api.sh("lost", "ls /v") == ""
+
+
+@pytest.mark.full
+def test_a_lost_claim_returns_to_the_node_that_has_its_data():
+    a, b = cluster = Cluster(servers="a", agents="b").start().wait_for_nodes()
+    for node in cluster:
+        node.load(name=BUSYBOX, command=["sh"])
+    a.api.expect(200, "POST", "/skiff/v1/snapshots")
+    (snapshot,) = a.data.glob("snapshots/*.snapshot")
+
+    def create(name, preferred):
+        volume, pod = claim_and_pod(name)
+        term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [preferred]}]}
+        preference = [{"weight": 100, "preference": term}]
+        pod["spec"]["affinity"] = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preference}}
+        a.api.create(volume, pod)
+
+    create("lost", "b")
+    assert a.api.wait_ready("lost")["spec"]["nodeName"] == "b"
+    a.api.sh("lost", "echo precious > /v/file")
+    a.stop()
+    a.skiff("snapshot", "restore", snapshot)
+    with b.paused():  # so that the scheduler decides before b has told anything
+        a.start()
+        for name in "lost", "other":
+            create(name, "a")
+            a.api.wait("pvc", name, lambda claim: "a" in claim["metadata"].get("annotations", {}).values())
+    assert [a.api.wait_ready(name)["spec"]["nodeName"] for name in ("lost", "other")] == ["b", "a"]
+    wait_exec(a.api, "lost")
+    assert a.api.sh("lost", "cat /v/file") == "precious\n"
+    a.api.wait("node", "b", lambda node: "skiff.io/lost-claims" not in node["metadata"]["annotations"])

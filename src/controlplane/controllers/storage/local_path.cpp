@@ -7,7 +7,10 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/api/wellknown/lost_claims.hpp"
+#include "skiff/api/wellknown/lost_state.hpp"
 #include "skiff/api/wellknown/volume_path.hpp"
+#include "skiff/lib/base/text.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
@@ -54,6 +57,21 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
   } else {
     api::remove_condition(status, kDataMissing);
   }
+}
+
+// How long new volumes wait for a node to name its lost claims. Release 0.2.0 never does.
+constexpr Duration kLostClaimsTimeout = 1min;
+
+bool is_about_to_name_lost_claims(corev1::Node node) {
+  const auto annotations = node.annotations();
+  return annotations[wellknown::kRestoreChecked] != annotations[wellknown::kStateRestored] &&
+         annotations.contains(kLocalDirectory) &&
+         api::find_condition(node.status(), "Ready").status() == "True";
+}
+
+bool has_lost_data_of(corev1::Node node, Pvc claim) {
+  return std::ranges::contains(split(node.annotations()[wellknown::kLostClaims], ','),
+                               claim.key().to_string());
 }
 
 // Keys with a namespace are claims, the others volumes.
@@ -140,6 +158,35 @@ class LocalPathProvisioner final : public LoopController {
     return true;
   }
 
+  Ptr<corev1::Node> find_lost_data(Pvc claim) const {
+    for (const auto& node : nodes_.all()) {
+      if (has_lost_data_of(*node, claim)) return node;
+    }
+    return nullptr;
+  }
+
+  // The selected node looks for lost data itself, before it creates a directory.
+  bool waits_for_lost_claims(corev1::Node selected) {
+    const auto is_awaited = [&](const auto& node) {
+      return node->name() != selected.name() && is_about_to_name_lost_claims(*node);
+    };
+    if (std::ranges::none_of(nodes_.all(), is_awaited)) return false;
+    const std::string restore = selected.annotations()[wellknown::kStateRestored];
+    return now() < waiting_since_.try_emplace(restore, now()).first->second + kLostClaimsTimeout;
+  }
+
+  // The scheduler then places the claim's pods on that node, as it did with the lost volume.
+  Task<Result<Outcome>> select_node(Ptr<Pvc> claim, Ptr<corev1::Node> holder) {
+    Outcome outcome;
+    Document next(*claim);
+    next.edit().metadata().annotations().set(kSelectedNode, holder->name());
+    SKIFF_CO_CHECK(co_await claims_.update(std::move(next), &outcome));
+    event(*claim, "Normal", "LostDataFound",
+          fmt::format("Node {} has the data of a claim of this name that the restored state lacks",
+                      holder->name()));
+    co_return outcome;
+  }
+
   Task<Result<Outcome>> provision(Ptr<Pvc> claim) {
     Outcome outcome;
     if (!serves(*claim)) co_return outcome;
@@ -153,6 +200,15 @@ class LocalPathProvisioner final : public LoopController {
       co_return outcome;
     }
     outcome.pending = true;
+    if (node && node->annotations().contains(wellknown::kStateRestored) &&
+        !has_lost_data_of(*node, *claim)) {
+      if (const Ptr<corev1::Node> holder = find_lost_data(*claim))
+        co_return co_await select_node(claim, holder);
+      if (waits_for_lost_claims(*node)) {
+        outcome.requeue_after = 250ms;
+        co_return outcome;
+      }
+    }
     Result<Document<Pv>> volume =
         Error{Code::invalid,
               "local-path volumes are created on the first pod's node; the "
@@ -225,6 +281,7 @@ class LocalPathProvisioner final : public LoopController {
 
   bool serves_rancher_;
   std::optional<std::string> shared_label_;
+  std::map<std::string, WallTime> waiting_since_;  // for lost claims, by restore
   CachedResource<api::appsv1::Deployment> deployments_ = resource<api::appsv1::Deployment>();
   CachedResource<api::rbacv1::ClusterRole> roles_ = resource<api::rbacv1::ClusterRole>();
   CachedResource<api::rbacv1::ClusterRoleBinding> bindings_ =

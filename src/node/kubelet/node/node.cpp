@@ -141,6 +141,7 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
       images_(images),
       events_(events),
       options_(options),
+      lost_claims_(env, client, options),
       machine_(read_machine()) {
   machine_name_ = fmt::format("{} (boot {:.8})", options.node_ip, machine_->boot_id());
   capacity_ = {{"cpu", fmt::to_string(::sysconf(_SC_NPROCESSORS_ONLN))},
@@ -512,11 +513,16 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
 }
 
 Task<void> NodeReporter::run(std::function<void()> on_registered) {
+  co_await race(send_heartbeats(std::move(on_registered)), lost_claims_.run());
+}
+
+Task<void> NodeReporter::send_heartbeats(std::function<void()> on_registered) {
   for (;;) {
     Result<void> renewed = co_await renew_lease();
     if (!renewed) renewed = co_await renew_lease();
     if (!renewed) log::debug("kubelet", "failed to renew node lease", {{"error", renewed.error()}});
     const auto node = co_await nodes_.get(key_);
+    if (node) lost_claims_.observe(*node);
     const bool lost = co_await needs_registration(node);
     deleted_ = !lost && !node && node.error().code == Code::not_found && existed_at_ == 0;
     if (lost) {

@@ -12,6 +12,7 @@
 #include "skiff/api/views/coordination.hpp"
 #include "skiff/lib/base/mutex.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
+#include "volumes/lost_volumes.hpp"
 
 namespace skiff::kubelet {
 
@@ -34,7 +35,7 @@ class NodeReporter {
   Task<void> try_report();
   // Every 10 s, renews the Lease (KEP-589) and writes the status if it differs from the Node's.
   // Registers the Node again if a restore has removed or reverted it, and then calls
-  // `on_registered`. Runs until cancelled.
+  // `on_registered`. After a restore, also names the lost claims. Runs until cancelled.
   Task<void> run(std::function<void()> on_registered);
   // Whether run() has last found the Node missing, and will not register it again.
   bool is_deleted() const noexcept { return deleted_; }
@@ -63,6 +64,7 @@ class NodeReporter {
   void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
 
  private:
+  Task<void> send_heartbeats(std::function<void()> on_registered);
   Task<Document<corev1::NodeStatus>> make_status(corev1::NodeStatus before);
   void add_conditions(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status) const;
   void add_extras(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status);
@@ -85,6 +87,7 @@ class NodeReporter {
   runtime::ImageService& images_;
   client::EventRecorder& events_;
   const Options& options_;
+  LostClaimReporter lost_claims_;
   const api::NamespacedName key_{"", options_.node_name};
   Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
   const Document<corev1::NodeSystemInfo> machine_;  // without the versions, which can change

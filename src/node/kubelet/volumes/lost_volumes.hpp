@@ -13,4 +13,26 @@ namespace skiff::kubelet {
 Task<Result<void>> take_lost_data(client::Client* client, IsolatedCalls* calls,
                                   const Options* options, Ptr<corev1::PersistentVolume> volume);
 
+// After a restore or a salvage, names on the Node the lost claims whose data it has, so that the
+// provisioner creates their new volumes on this node.
+class LostClaimReporter {
+ public:
+  LostClaimReporter(Env env, client::Client& client, const Options& options)
+      : client_(client), options_(options), calls_(env), observed_(env.executor) {}
+
+  // Call it with each read of this node's Node.
+  void observe(Ptr<corev1::Node> node);
+  // Runs until it is cancelled. A failed report is repeated after the next observe().
+  Task<void> run();
+
+ private:
+  Task<Result<void>> report(Ptr<corev1::Node> node);
+
+  client::Client& client_;
+  const Options& options_;
+  IsolatedCalls calls_;
+  Ptr<corev1::Node> pending_;
+  Signal observed_;
+};
+
 }  // namespace skiff::kubelet

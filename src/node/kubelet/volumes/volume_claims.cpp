@@ -61,20 +61,25 @@ Result<void> forget_volume_claim(const std::string& storage, const std::string& 
   return files::sync_parent_directory(path);
 }
 
+std::vector<VolumeClaimRecord> list_volume_claims(const std::string& storage) {
+  std::vector<VolumeClaimRecord> found;
+  for (const std::string& name : files::list_or_empty(claim_records_dir(storage))) {
+    const auto record = api::read_record<VolumeClaimRecord>(claim_record_path(storage, name));
+    if (record && has_volume_directory(storage, name))
+      found.push_back({name, record->claim, record->revision});
+  }
+  std::ranges::sort(found, std::greater(), &VolumeClaimRecord::revision);
+  return found;
+}
+
 std::vector<VolumeClaimRecord> find_earlier_volumes(const std::string& storage,
                                                     corev1::PersistentVolume volume) {
-  std::vector<VolumeClaimRecord> found;
   if (has_volume_directory(storage, volume.name()) ||
       volume.annotations().contains(wellknown::local_path::kRestoreFrom) ||
       volume.annotations().contains(wellknown::local_path::kEphemeral))
-    return found;
-  const std::string claim = claim_name_of(volume);
-  for (const std::string& name : files::list_or_empty(claim_records_dir(storage))) {
-    const auto record = api::read_record<VolumeClaimRecord>(claim_record_path(storage, name));
-    if (record && record->claim == claim && has_volume_directory(storage, name))
-      found.push_back({name, claim, record->revision});
-  }
-  std::ranges::sort(found, std::greater(), &VolumeClaimRecord::revision);
+    return {};
+  std::vector<VolumeClaimRecord> found = list_volume_claims(storage);
+  std::erase_if(found, [claim = claim_name_of(volume)](const auto& r) { return r.claim != claim; });
   return found;
 }
 

@@ -23,6 +23,8 @@ struct VolumeClaimRecord {
 // Does nothing if the volume has no directory, is ephemeral, or is recorded already.
 Result<void> record_volume_claim(const std::string& storage, corev1::PersistentVolume volume);
 Result<void> forget_volume_claim(const std::string& storage, const std::string& volume);
+// The records that have a directory, the newest first.
+std::vector<VolumeClaimRecord> list_volume_claims(const std::string& storage);
 // The other directories whose claim had the name of this volume's, the newest first. None if the
 // volume has a directory, or is to get the data of a deleted volume.
 std::vector<VolumeClaimRecord> find_earlier_volumes(const std::string& storage,
