@@ -41,9 +41,11 @@ class BackupFeature final : public Feature, public membership::StateCopies {
   Task<Result<bool>> replace_database(Env env, const daemon::NodeOptions* server,
                                       const membership::Encryption* encryption,
                                       std::string damage) override {
-    return repair_database(
-        env, own_snapshots(*server), encryption->encryptor(), std::move(damage),
-        settings_.auto_restore ? AcceptedLoss::changes_since_snapshot : AcceptedLoss::nothing);
+    // The version before an upgrade may be able to read all of it.
+    const auto undoes = [&](const auto& feature) { return feature->undoes_failed_start(*server); };
+    const bool may_lose = settings_.auto_restore && std::ranges::none_of(server->features, undoes);
+    return repair_database(env, own_snapshots(*server), encryption->encryptor(), std::move(damage),
+                           may_lose ? AcceptedLoss::changes_since_snapshot : AcceptedLoss::nothing);
   }
 
   Task<std::optional<membership::LostState>> find_later_copy(Env env,

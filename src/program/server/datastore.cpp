@@ -125,8 +125,8 @@ bool Datastore::recovers_alone() const {
 
 Task<Result<void>> Datastore::recover(Error failure) {
   const auto undoes = [this](const auto& feature) { return feature->undoes_failed_start(node_); };
-  if (std::ranges::any_of(node_.features, undoes)) co_return failure;
-  lacks_only_database_ = true;
+  const bool is_final = std::ranges::none_of(node_.features, undoes);
+  lacks_only_database_ = is_final;
   if (failure.reason != store::kDamagedDatabase) co_return failure;
   // The rest of the message is advice.
   const std::string damage = failure.message.substr(0, failure.message.find("; "));
@@ -136,7 +136,7 @@ Task<Result<void>> Datastore::recover(Error failure) {
     if (!replaced) failure.message += "; failed to replace it: " + replaced.error().message;
     if (!replaced || !*replaced) continue;
     const Result<void> opened = co_await open_store();
-    lacks_only_database_ = !opened;
+    lacks_only_database_ = is_final && !opened;
     co_return opened;
   }
   co_return failure;

@@ -86,6 +86,21 @@ def test_an_operators_mistake_is_no_failure_of_the_new_version(server):
     server.shell(f"cmp new {INSTALLED}; test -e {PROBATION}/retry-1")
 
 
+def test_a_lossless_repair_is_made_during_the_probation():
+    server = SystemdMachine("damaged")
+    server.shell(f"skiff install -- {LIGHT},kubelet")
+    upgrade(server)
+    server.api().create(manifest("ConfigMap", "kept", data={"a": "one-bit-of-this-flips"}))
+    server.api().expect(200, "POST", "/skiff/v1/snapshots")
+    server.shell("systemctl stop skiff")
+    database = server.path("/var/lib/skiff/state.db")
+    database.write_bytes(database.read_bytes().replace(b"this-flips", b"this-flops"))
+    server.shell("systemctl start skiff")
+    assert server.api().wait("configmap", "kept")["data"] == {"a": "one-bit-of-this-flips"}
+    assert runs(server, "new") and "state.db" in server.shell("skiff status 2>&1 || true")
+    server.shell(f"test -e {PROBATION}/retry-1")
+
+
 def test_no_rollback_to_a_version_that_would_refuse_the_settings(server):
     upgrade(server)
     server.shell(f"echo 'flag-of-the-new-version: 1' >> {PROBATION}/skiff.yaml")

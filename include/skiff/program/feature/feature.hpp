@@ -139,7 +139,7 @@ class Feature {
     co_return false;
   }
   // Whether the feature undoes a recent change, such as an upgrade, if this start fails. The server
-  // then exits, and neither replaces its database nor goes on without it.
+  // then exits, unless a repair loses nothing, and does not go on without its database.
   virtual bool undoes_failed_start(const daemon::NodeOptions& /*options*/) const { return false; }
   // Adds roles, such as those of the controllers' accounts. Do so even if the feature is disabled
   // here, because other servers and nodes may run it.
