@@ -153,9 +153,11 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
                                       s.options.node_port_min, s.options.node_port_max));
   s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
   connect_admission(*s.core, s.admission);
-  // Without quorum or on a full disk, the server starts and writes these objects later.
+  // Without quorum, on a full disk, or if another server is updating the same objects, the server
+  // starts and writes them later.
   if (const Result<void> written = co_await write_bootstrap(s.core.get()); !written) {
-    if (written.error().code != Code::unavailable) co_return written;
+    const Code code = written.error().code;
+    if (code != Code::unavailable && code != Code::conflict) co_return written;
     spawn_restarting(s.core.get(), &group, "registry: bootstrap objects", write_bootstrap_later);
   }
   spawn_restarting(s.core.get(), &group, "registry: events", adopt_events);

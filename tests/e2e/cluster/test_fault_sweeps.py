@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.isolated, pytest.mark.time_limit(3600)]
 
 ROUNDS_PER_CLUSTER = 25
 BOOT = "--- boot\n"  # in a server's log
+OLD_CONFLICT = "failed to create bootstrap objects"  # ends 0.2.0 if other servers update the default roles too
 DATASTORE = "state.db*", "raft/*"
 OTHER_FILES = "snapshots/*", "pki/*", "pki/.copies/*", "copies/*", "*.json"
 NODE_FILES = "images/layers/*/bin/*", "images/blobs/*/*", "images/checksums/*", "images/index.json*"
@@ -198,6 +199,9 @@ def test_boots_after_power_cuts_and_bit_rot(kind, boots, rng, tmp_path, pytestco
         for server in servers:
             server.binary = old_binary if rolls_back else SKIFF
             boot(server)
+        for server in servers * 2 if rolls_back else []:
+            if not comes_up(server) and OLD_CONFLICT in server.log().rpartition(BOOT)[2]:
+                boot(server)  # as its service manager does
         if not all([comes_up(server) for server in servers]):
             assert len(kind) == 1, "a server with intact peers needs a person"
             wait_for("the application without the API", lambda: curl(first.network, url, seconds=1) == page, 120)

@@ -226,3 +226,23 @@ def test_election_timeout_can_be_set(cluster):
     b.kill()
     cluster.cut(a, False)
     assert wait_for("the API of a", lambda: local_status(a))["state"] == "follower"
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_servers_that_start_together_all_update_the_default_roles():
+    cluster = Cluster(*NO_NODE).start()
+    api = cluster["a"].api
+    roles = [name for name in api.names("clusterrole") if name.startswith("system:aggregate-to-")]
+    for _ in range(3):
+        for name in roles:
+            api.patch("clusterrole", name, {"rules": []})
+        for server in cluster:
+            server.kill()
+        for server in cluster:
+            server.begin()
+        for server in cluster:
+            server.wait_until_ready()
+        api = cluster["a"].api
+        for name in roles:
+            api.wait("clusterrole", name, lambda role: role["rules"])
