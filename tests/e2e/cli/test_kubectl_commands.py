@@ -22,6 +22,21 @@ FILES = {
     "more.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: '2'}\n",
     "roles.yaml": "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: reader}\n"
     "rules: [{apiGroups: [''], resources: [pods, pods/log], verbs: [get]}]\n",
+    # kubectl validates a List itself, by OpenAPI v2.
+    "crds.yaml": """apiVersion: v1
+kind: List
+items:
+- apiVersion: apiextensions.k8s.io/v1
+  kind: CustomResourceDefinition
+  metadata: {name: modes.example.com}
+  spec:
+    group: example.com
+    scope: Cluster
+    names: {kind: Mode, plural: modes}
+    versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {
+        mode: {type: string, default: a, enum: [a], example: a}, rest: {type: object, additionalProperties: true}}}}}
+""",
     "kustomization.yaml": "namePrefix: k-\nresources: [map.yaml]\n",
     "box.yaml": "apiVersion: v1\nkind: Pod\nmetadata: {name: box, labels: {app: box}}\nspec: {terminationGracePeriodSeconds: 0, containers: [{"
     "name: box, image: 'local/busybox:1', stdin: true, command: [sh, -c, 'while sleep 1; do echo tick; done']}]}\n",
@@ -37,6 +52,7 @@ config view => server: https
 create deployment web --image=local/busybox:1 -- sh -c 'sleep 1000' => deployment.apps/web created
 create clusterrole cr --verb=get --resource=pods -n default --dry-run=server => created
 create clusterrolebinding crb --clusterrole=view --user=eve --dry-run=server => created
+create -f crds.yaml --dry-run=server => modes.example.com created
 create configmap made --from-file=map.yaml => configmap/made created
 create cronjob cj --image=local/busybox:1 --schedule='@yearly' -- true => cronjob.batch/cj created
 create job one --from=cronjob/cj => job.batch/one created
@@ -126,6 +142,8 @@ uncordon node => uncordoned
 cluster-info dump --output-directory=dump => dumped to
 delete deployment,pod,configmap --all --wait=false => deployment.apps "web" deleted
 """
+# kubectl 1.30 reads before it has set up its streams, and may log the empty message with which every server begins.
+EARLY_MESSAGE = re.compile(r"^E.* Unknown stream id 1, discarding message\n", re.M)
 # The commands that do not exit by themselves, with a path at their port and what it returns.
 STREAMS = {
     "attach": None,
@@ -171,7 +189,7 @@ def test_every_command_works(api, files, release):
         if line.startswith(("top ", "logs box", "events ")):  # their data is asynchronous
             wait_for(line, lambda: re.search(wanted, run(*command, ok=False).stdout))
         done = run(*command, input="said by hand\n", ok=not line.startswith(("diff ", "get pods --watch")))
-        assert re.search(wanted, done.stdout + done.stderr), line
+        assert re.search(wanted, done.stdout + EARLY_MESSAGE.sub("", done.stderr)), line
     assert (files / "back").read_text() == FILES["map.yaml"]
 
 

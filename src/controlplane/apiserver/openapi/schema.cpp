@@ -37,7 +37,7 @@ Value typed(std::string_view type, std::string_view format = "") {
 }
 
 // The schema of a field or element without its annotations.
-Value shape(Dialect dialect, Kind kind, const Field& f) {
+Value shape(Dialect dialect, Kind kind, const Type& owner, const Field& f) {
   switch (kind) {
     case Kind::string:
     case Kind::duration:
@@ -54,8 +54,8 @@ Value shape(Dialect dialect, Kind kind, const Field& f) {
       return typed("string", "byte");
     case Kind::object:
       return f.type ? reference(dialect, f.type->name) : typed("object");
-    case Kind::any:
-      return typed("object");
+    case Kind::any:  // an embedded object, but in a CRD's schema also a list or a scalar
+      return owner.name.ends_with(".JSONSchemaProps") ? Value::object() : typed("object");
     case Kind::list: {
       Value out = typed("array");
       out.set("items", typed("string"));
@@ -103,16 +103,16 @@ void add_extensions(const Field& f, Value& out) {
   }
 }
 
-Value field_schema(Dialect dialect, const Field& f) {
+Value field_schema(Dialect dialect, const Type& owner, const Field& f) {
   Value out;
   if (f.kind == Kind::list) {
     out = typed("array");
-    out.set("items", wrapped(dialect, shape(dialect, f.element_kind, f)));
+    out.set("items", wrapped(dialect, shape(dialect, f.element_kind, owner, f)));
   } else if (f.kind == Kind::map) {
     out = typed("object");
-    out.set("additionalProperties", wrapped(dialect, shape(dialect, f.element_kind, f)));
+    out.set("additionalProperties", wrapped(dialect, shape(dialect, f.element_kind, owner, f)));
   } else {
-    out = wrapped(dialect, shape(dialect, f.kind, f));
+    out = wrapped(dialect, shape(dialect, f.kind, owner, f));
   }
   std::string description(f.description);
   if (api::is_disabled(f)) description += " Not stored in this Kubernetes release.";
@@ -165,7 +165,7 @@ Value type_schema(Dialect dialect, const Type& type) {
   Value properties = Value::object();
   Value required = Value::array();
   for (const Field& f : type.fields) {
-    properties.set(f.name, field_schema(dialect, f));
+    properties.set(f.name, field_schema(dialect, type, f));
     // As upstream, required fields are those that the Go types always serialize. Other fields that
     // validation requires are often defaulted, so client-side validation must not demand them.
     if (f.always && !f.optional) required.push_back(f.name);
