@@ -140,6 +140,7 @@ for place in /etc /usr/local; do
 done
 mkdir -p /var/lib/skiff {home}/data
 mount --bind {home}/data /var/lib/skiff
+umount --lazy /run/skiff/cgroup/* 2>/dev/null || true  # of earlier servers; hidden, they would still be listed
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /media
 mkdir -p /run/systemd/system /etc/systemd/system
