@@ -7,7 +7,9 @@
 #include <algorithm>
 #include <cctype>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/pki/certificate.hpp"
 #include "skiff/program/cmdutil/flags.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
 #include "skiff/program/daemon/data_dir.hpp"
@@ -18,6 +20,15 @@ namespace skiff::daemon {
 namespace {
 
 using netlink::IpAddress;
+
+// For a node that has lost its record. Its pods and volumes are tied to this name.
+std::string certified_node_name(const std::string& data_dir) {
+  constexpr std::string_view kPrefix = "system:node:";
+  const auto certificate =
+      pki::Certificate::from_pem(files::read_or_empty(data_dir + "/pki/kubelet.crt"));
+  const std::string user = certificate ? certificate->subject().common_name : "";
+  return user.starts_with(kPrefix) ? user.substr(kPrefix.size()) : "";
+}
 
 // The host name, changed into a valid node name.
 std::string default_node_name() {
@@ -155,6 +166,7 @@ void NodeOptions::add_feature_flags(cmdutil::Flags& f) const {
 Result<void> NodeOptions::complete() {
   data_dir = cmdutil::normal_path(data_dir.empty() ? cmdutil::default_data_dir() : data_dir);
   if (node_name.empty()) node_name = NodeRecord::read(data_dir).node_name;
+  if (node_name.empty()) node_name = certified_node_name(data_dir);
   if (node_name.empty()) node_name = with_requested_suffix(data_dir, default_node_name());
   SKIFF_CHECK(check_families("--node-ip", ips));
   SKIFF_CHECK(check_families("--node-external-ip", external_ips));

@@ -68,6 +68,16 @@ def test_only_members_get_the_keys(tmp_path):
     assert server.api.as_user().request("GET", MEMBER_KEYS).status == 403
 
 
+def test_a_server_that_loses_its_record_keeps_its_name():
+    server = Server(*API_ONLY).start("--node-name", "chosen")
+    server.stop()
+    lose(server, "node.json")
+    again = Server(*API_ONLY)
+    again.data = server.data
+    again.start()
+    assert json.loads((again.data / "node.json").read_text())["nodeName"] == "chosen"
+
+
 def test_a_claim_that_a_restore_has_lost_gets_its_data_back():
     server = Server().start_node()
     api, names = server.api, ("lost", "retained")
