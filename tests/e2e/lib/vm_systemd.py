@@ -562,19 +562,20 @@ def a_machine_from_the_disk_of_one_that_has_run_differs_from_it():
     machine.run("skiff kubectl get configmap private 2>&1 | grep NotFound")
 
 
-def a_hardware_watchdog_resets_a_machine_whose_kernel_has_stopped():
+def a_hardware_watchdog_resets_a_machine_that_hangs():
     guide = (ROOT / "docs/guides/unattended-nodes.md").read_text()
     machine.run("modprobe i6300esb\n" + re.search(r"```\n(mkdir -p /etc/systemd.*?)```", guide, re.S)[1])
     machine.until("journalctl -b | grep 'Using hardware watchdog'")
-    machine.shell.sendall(b"sync; echo 0 > /proc/sys/kernel/panic; echo c > /proc/sysrq-trigger\n")
-    machine.process.wait(600)  # QEMU ends at a reset
-    assert "Kernel panic" in text_of(machine.home / "console")
+    machine.run("sleep 40; sync")  # no reset while systemd runs
+    # A kernel that has panicked would spin, and emulated seconds would then take minutes.
+    machine.run("echo 1 > /sys/fs/cgroup/init.scope/cgroup.freeze")
+    assert machine.process.wait(600) == 0  # QEMU ends at a reset
 
 
 FLEET_STEPS = [
     machines_from_an_image_that_was_built_in_a_chroot_differ,
     a_machine_from_the_disk_of_one_that_has_run_differs_from_it,
-    a_hardware_watchdog_resets_a_machine_whose_kernel_has_stopped,
+    a_hardware_watchdog_resets_a_machine_that_hangs,
 ]
 HARDENED_STEPS = [
     a_hardened_installation_runs_pods,
