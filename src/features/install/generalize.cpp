@@ -102,7 +102,7 @@ Task<Result<void>> generalize(Env env, GeneralizeArguments arguments) {
   if (has_held_node(data_dir))
     SKIFF_CO_CHECK(co_await agent::clean_up_node(env, data_dir, &undone));
   SKIFF_CO_CHECK(daemon::remove_node_state(data_dir));
-  daemon::forget_data_disk(data_dir);
+  daemon::record_data_mount_point(data_dir);
   SKIFF_CO_CHECK(daemon::request_unique_name(data_dir));
   for (const char* path : {data_dir.c_str(), "/etc"}) SKIFF_CO_CHECK(flush_file_system(path));
   SKIFF_CO_CHECK(report_what_is_shared(data_dir, own_settings));

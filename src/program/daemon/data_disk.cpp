@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 
 #include "skiff/api/record.hpp"
@@ -21,7 +22,7 @@ constexpr const char* kDiskRecords = "/etc/skiff.disks";
 
 struct DataDisk {
   std::string mount_point;
-  std::string file_system;  // its type and, on a block device, its ID
+  std::string file_system;  // its type and, on a block device, its ID; "" for any
 
   bool operator==(const DataDisk&) const = default;
   void json_fields(api::JsonFields& f) {
@@ -113,11 +114,24 @@ bool has_disk_label(const std::string& data_dir, const DataDisk& disk) {
   return label && *label == disk;
 }
 
-Result<void> update_disk_record(const std::string& data_dir) {
+// Without its disk, the image store would start anew, and miss the images once it is mounted.
+std::array<std::string, 2> directories_with_disks(const std::string& data_dir) {
+  return {data_dir, data_dir + "/images"};
+}
+
+enum class ExpectedDisk { same, any };
+
+// `data_dir` is one of directories_with_disks(`top`).
+Result<void> update_disk_record(const std::string& data_dir, const std::string& top,
+                                ExpectedDisk expected) {
   const std::string real = resolved_path(data_dir);
   SKIFF_TRY(const sys::MountEntry mount, mount_holding(real));
-  SKIFF_TRY(const bool needed, needs_disk_record(real, mount));
-  const DiskRecord wanted{data_dir, real, disk_of(mount),
+  SKIFF_TRY(const sys::MountEntry top_mount, mount_holding(resolved_path(top)));
+  SKIFF_TRY(bool needed, needs_disk_record(real, mount));
+  if (data_dir != top && mount.mount_point == top_mount.mount_point) needed = false;
+  const DataDisk disk =
+      expected == ExpectedDisk::same ? disk_of(mount) : DataDisk{mount.mount_point, ""};
+  const DiskRecord wanted{data_dir, real, disk,
                           fmt::format("{}/{:.16}.json", kDiskRecords, pki::sha256_hex(data_dir))};
   // First, so that no record contradicts the label after a power failure.
   for (const DiskRecord& record : disk_records_of(data_dir)) {
@@ -141,15 +155,14 @@ Result<void> update_disk_record(const std::string& data_dir) {
   return files::write_private(disk_label_path(data_dir), api::record_json(wanted.disk) + "\n");
 }
 
-}  // namespace
-
-Result<void> check_data_disk(const std::string& data_dir) {
+Result<void> check_disk_of(const std::string& data_dir) {
   for (const DiskRecord& record : disk_records_of(data_dir)) {
     // This also triggers an automount.
     if (has_disk_label(data_dir, record.disk)) continue;
     SKIFF_TRY(const sys::MountEntry mount, mount_holding(resolved_path(data_dir)));
     if (disk_of(mount) == record.disk) continue;
     const bool is_mounted = mount.mount_point == record.disk.mount_point;
+    if (is_mounted && record.disk.file_system.empty()) continue;
     // A new disk on which a backup was restored.
     const auto holds = [&](const char* name) { return cmdutil::path_exists(data_dir + name); };
     if (is_mounted && (holds("/pki") || holds("/state.db"))) continue;
@@ -162,16 +175,36 @@ Result<void> check_data_disk(const std::string& data_dir) {
   return {};
 }
 
-void record_data_disk(const std::string& data_dir) {
+void update_disk_records(const std::string& data_dir, ExpectedDisk expected) {
   if (::access("/etc", W_OK) != 0) return;
-  if (const Result<void> done = update_disk_record(data_dir); !done) {
+  for (const std::string& directory : directories_with_disks(data_dir)) {
+    const Result<void> done = update_disk_record(directory, data_dir, expected);
+    if (done) continue;
     log::warn("process", "failed to record the disk of the data directory",
               {{"error", done.error()}});
   }
 }
 
+}  // namespace
+
+Result<void> check_data_disk(const std::string& data_dir) {
+  for (const std::string& directory : directories_with_disks(data_dir))
+    SKIFF_CHECK(check_disk_of(directory));
+  return {};
+}
+
+void record_data_disk(const std::string& data_dir) {
+  update_disk_records(data_dir, ExpectedDisk::same);
+}
+
+void record_data_mount_point(const std::string& data_dir) {
+  update_disk_records(data_dir, ExpectedDisk::any);
+}
+
 void forget_data_disk(const std::string& data_dir) {
-  for (const DiskRecord& record : disk_records_of(data_dir)) ::unlink(record.path.c_str());
+  for (const std::string& directory : directories_with_disks(data_dir)) {
+    for (const DiskRecord& record : disk_records_of(directory)) ::unlink(record.path.c_str());
+  }
   ::rmdir(kDiskRecords);
 }
 

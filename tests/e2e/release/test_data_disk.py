@@ -10,6 +10,7 @@ import sandbox
 from common import run, wait_for
 from manifests import manifest
 from nodes import API_ONLY, Agent, Server
+from pods import claim_and_pod
 from systemd_machines import SystemdMachine
 
 
@@ -112,3 +113,39 @@ def test_a_service_waits_for_a_late_mount():
     assert "not mounted" in box.shell("skiff install 2>&1 || true")
     assert not box.shell(f"ls -A /media/disk; {mounting}")
     wait_for("the server", lambda: box.shell("skiff kubectl get configmap kept || true"))
+
+
+def test_a_server_also_waits_for_the_disk_of_its_images(disk):
+    server = Server(*API_ONLY).start()
+    server.stop()
+    (server.data / "images").symlink_to(disk)
+    used_server(server.data)
+    loop_disks.unmount(disk)
+    assert f"its disk is not mounted at {disk};" in server.refused()
+    mount(disk)
+    assert has_its_data(server)
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_new_volume_waits_for_its_disk(disk):
+    server = Server("--default-local-storage-path", disk / "volumes").start_node()
+    wait_for("the record", lambda: list(server.data.glob("kubelet/storage-disks/*")))
+    server.stop()
+    loop_disks.unmount(disk)
+    api = server.start().api
+    api.create(*claim_and_pod("app"))
+    api.wait_list("event", lambda events: f"is not mounted at {disk};" in str(events))
+    assert not os.listdir(disk)
+    mount(disk)
+    api.wait_ready("app")
+    assert list(disk.glob("volumes/pvc-*"))
+
+
+def test_a_machine_from_a_disk_image_waits_for_any_disk(disk):
+    server = used_server(disk / "skiff")
+    server.skiff("generalize")
+    loop_disks.unmount(disk)
+    assert f"its disk is not mounted at {disk};" in server.refused()
+    loop_disks.mount_new(disk)
+    assert not has_its_data(server)

@@ -17,6 +17,9 @@ Result<void> check_data_disk(const std::string& data_dir);
 // without the right to write to /etc, and logs other failures.
 void record_data_disk(const std::string& data_dir);
 
+// For a disk image: as record_data_disk(), but any file system at the same mount point will do.
+void record_data_mount_point(const std::string& data_dir);
+
 void forget_data_disk(const std::string& data_dir);
 
 }  // namespace skiff::daemon

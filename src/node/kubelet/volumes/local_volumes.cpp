@@ -13,6 +13,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/lost_volumes.hpp"
+#include "volumes/storage_disks.hpp"
 #include "volumes/volume_claims.hpp"
 #include "volumes/volumes.hpp"
 
@@ -141,8 +142,12 @@ void LocalVolumes::start(TaskGroup& group) {
 }
 
 Task<void> LocalVolumes::restrict_storage() {
-  auto restrict = [all = options_.storage_dirs()]() -> Result<void> {
-    for (const std::string& directory : all) restrict_storage_dir(directory);
+  auto restrict = [root = options_.root_dir, all = options_.storage_dirs()]() -> Result<void> {
+    for (const std::string& directory : all) {
+      restrict_storage_dir(directory);
+      if (const Result<void> mounted = require_storage_disk(root, directory); !mounted)
+        log::warn("kubelet", "new volumes wait for their disk", {{"error", mounted.error()}});
+    }
     return {};
   };
   IsolatedCalls calls(env_);

@@ -34,7 +34,7 @@ class LocalVolumes final : public client::Reconciler {
   // *this outlives the group.
   void start(TaskGroup& group);
 
-  // Calls restrict_storage_dir() for each storage directory.
+  // Calls restrict_storage_dir() and require_storage_disk() for each storage directory.
   Task<void> restrict_storage();
 
   // Removes the oldest retained data in this storage directory that no PersistentVolume names.

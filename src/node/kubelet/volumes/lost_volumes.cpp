@@ -8,6 +8,7 @@
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "volumes/local_volumes.hpp"
+#include "volumes/storage_disks.hpp"
 #include "volumes/volume_claims.hpp"
 #include "volumes/volumes.hpp"
 
@@ -48,7 +49,8 @@ bool is_restore_checked(corev1::Node node) {
 Task<Result<void>> take_lost_data(client::Client* client, IsolatedCalls* calls,
                                   const Options* options, Ptr<corev1::PersistentVolume> volume) {
   const std::string storage = storage_dir_of(*options, *volume);
-  auto find = [storage, volume]() -> Result<VolumeClaimRecords> {
+  auto find = [root = options->root_dir, storage, volume]() -> Result<VolumeClaimRecords> {
+    SKIFF_CHECK(require_storage_disk(root, storage));
     return find_earlier_volumes(storage, *volume);
   };
   SKIFF_CO_TRY(VolumeClaimRecords earlier,

@@ -15,7 +15,8 @@ namespace {
 std::string top_of_file_system(const std::string& path) {
   std::error_code ec;
   std::filesystem::path top = std::filesystem::weakly_canonical(path, ec);
-  struct stat own {}, above {};
+  struct stat own {
+  }, above{};
   while (top.has_relative_path() && ::stat(top.c_str(), &own) != 0) top = top.parent_path();
   while (top.has_relative_path() && ::stat(top.parent_path().c_str(), &above) == 0 &&
          above.st_dev == own.st_dev)
