@@ -5,7 +5,7 @@
 //
 // No finished pod is lost or counted twice, even if the controller crashes: a pod keeps a finalizer
 // until status.uncountedTerminatedPods (or completedIndexes) names it, and moves from there to the
-// counters once the finalizer is gone. Only the pod that completes a Job is counted at once.
+// counters once the finalizer is gone.
 #pragma once
 
 #include <optional>

@@ -69,10 +69,8 @@ class JobPlanner {
   NewJobPod new_indexed_pod(std::int64_t index) const;
   void release_pods();
   void record_finished(const JobPod& pod);
-  void count_last_pod();
   void record_suspension();
   void compute_status();
-  void defer_readiness();
   void set_job_condition(const api::ConditionUpdate& condition);
 
   batchv1::Job job_;
@@ -132,9 +130,7 @@ void JobPlanner::change_pods() {
 JobPlan JobPlanner::finish() {
   if (!result_ && !job_.deleting()) record_suspension();
   release_pods();
-  count_last_pod();
   compute_status();
-  defer_readiness();
   plan_.status = std::move(status_);
   return std::move(plan_);
 }
@@ -370,19 +366,6 @@ void JobPlanner::record_finished(const JobPod& pod) {
   }
 }
 
-// Nothing counts the pods of a complete Job. So the write that completes it can count the last pod,
-// which then loses its finalizer like any pod of a finished Job.
-void JobPlanner::count_last_pod() {
-  if (!result_ || !result_->success || counts_.terminating != 0 || pods_.tracked().size() != 1)
-    return;
-  const std::int64_t succeeded = status_->succeeded() + std::ssize(uncounted_succeeded_);
-  const std::int64_t failed = status_->failed() + std::ssize(uncounted_failed_);
-  status_.edit().set_succeeded(omit_empty(succeeded)).set_failed(omit_empty(failed));
-  uncounted_succeeded_.clear();
-  uncounted_failed_.clear();
-  plan_.released.clear();
-}
-
 void JobPlanner::record_suspension() {
   if (suspended() == (api::find_condition(*status_, "Suspended").status() == "True")) return;
   if (suspended()) {
@@ -420,21 +403,6 @@ void JobPlanner::compute_status() {
   set_job_condition(
       {result_->success ? "Complete" : "Failed", "True", result_->reason, result_->message});
   if (result_->success) status.set_completion_time(format_time(now_));
-}
-
-// A new Job gets no write only for its ready pods, because a short one would end right after it.
-// Upstream is no faster: its kubelet and its controller each wait for up to a second.
-void JobPlanner::defer_readiness() {
-  constexpr Duration kShortJob = 2s;
-  const batchv1::JobStatus stored = job_.status();
-  const auto started = time_of(stored.start_time());
-  if (!started || now_ < *started || now_ >= *started + kShortJob) return;
-  if (counts_.ready <= stored.ready()) return;
-  Document<batchv1::JobStatus> deferred = status_;
-  deferred.edit().set_ready(stored.ready());
-  if (deferred.json() != stored.json()) return;
-  status_ = std::move(deferred);
-  requeue_after(*started + kShortJob - now_);
 }
 
 void JobPlanner::set_job_condition(const api::ConditionUpdate& condition) {

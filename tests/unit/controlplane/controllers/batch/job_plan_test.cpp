@@ -81,8 +81,8 @@ class World {
     spec_.set("suspend", false);
     now_ += 1h;
   }
-  std::int64_t finalizers() const {
-    return std::ranges::count_if(
+  bool any_finalizer() const {
+    return std::ranges::any_of(
         pods_, [](const auto& p) { return has_job_finalizer(corev1::Pod(p.second)); });
   }
 
@@ -178,7 +178,7 @@ TEST_CASE("a Job counts every pod once, across controller restarts") {
     REQUIRE(w.status()["succeeded"].as_int() == w.succeeded);
     REQUIRE(w.status()["failed"].as_int() == w.failed);
     REQUIRE(w.succeeded >= 4);
-    REQUIRE(w.finalizers() <= 1);  // the controller of stray pods removes the last one
+    REQUIRE_FALSE(w.any_finalizer());
     REQUIRE(w.status()["uncountedTerminatedPods"].empty());
   }
 }
