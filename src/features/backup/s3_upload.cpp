@@ -67,7 +67,8 @@ Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
       plan_uploads(local_names, remote_names, options.owner, options.keep, is_verified);
   SKIFF_CHECK(newest);
   keep_volume_marks(uploaded, remote_names);
-  const auto last_copies = last_volume_copies(remote_names, newest_verified, options.keep);
+  const auto last_copies = last_volume_copies(remote_names, newest_verified, options.keep,
+                                              [](const std::string&) { return true; });
   std::erase_if(plan.remove, [&](const std::string& name) { return last_copies.contains(name); });
   remote_names.insert(remote_names.end(), plan.send.begin(), plan.send.end());
   remote_names.insert(remote_names.end(), marks.begin(), marks.end());

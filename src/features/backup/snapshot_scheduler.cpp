@@ -110,10 +110,18 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
   const std::uint64_t max_bytes = max_retained_bytes(options);
   std::size_t verified = 1, failed = 0;
   std::uint64_t bytes = size_or_zero(options.directory + "/" + newest);
+  std::map<std::string, Result<void>> checked{{options.directory + "/" + newest, Result<void>()}};
+  const auto recheck = [&](const std::string& path) {
+    if (!checked.contains(path)) checked.emplace(path, options.recheck(path));
+    return checked.at(path);
+  };
+  const auto is_intact = [&](const std::string& name) {
+    return recheck(options.directory + "/" + name).has_value();
+  };
   const auto is_retained = [&](const std::string& path) {
     const std::uint64_t size = size_or_zero(path);
     if (verified == options.keep || bytes + size > max_bytes) return false;
-    const Result<void> usable = options.recheck(path);
+    const Result<void> usable = recheck(path);
     if (usable) {
       ++verified;
       bytes += size;
@@ -123,7 +131,8 @@ Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std:
     log::warn("backup", "a retained snapshot failed verification", {{"error", usable.error()}});
     return ++failed <= options.keep;
   };
-  const std::set<std::string> last_copies = last_volume_copies(created, newest, options.keep);
+  const std::set<std::string> last_copies =
+      last_volume_copies(created, newest, options.keep, is_intact);
   for (const std::string& name : own) {
     const std::string path = options.directory + "/" + name;
     std::error_code ec;

@@ -51,7 +51,8 @@ void keep_volume_marks(const std::vector<std::string>& list, std::vector<std::st
 }
 
 std::set<std::string> last_volume_copies(const std::vector<std::string>& list,
-                                         const std::string& newest, std::size_t copies) {
+                                         const std::string& newest, std::size_t copies,
+                                         const std::function<bool(const std::string&)>& is_intact) {
   std::set<std::string_view> wanted;
   std::map<std::string_view, std::set<std::string_view, std::greater<>>> snapshots_with;
   for (const std::string& line : list) {
@@ -63,7 +64,8 @@ std::set<std::string> last_volume_copies(const std::vector<std::string>& list,
   for (const std::string_view volume : wanted) {
     std::size_t count = 0;
     for (const std::string_view snapshot : snapshots_with[volume]) {
-      if (count++ < copies) out.emplace(snapshot);
+      if (count == copies) break;
+      if (is_intact(*out.emplace(snapshot).first)) ++count;
     }
   }
   return out;

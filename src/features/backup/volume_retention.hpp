@@ -3,6 +3,7 @@
 // "has VOLUME SNAPSHOT" and "lacks VOLUME SNAPSHOT".
 #pragma once
 
+#include <functional>
 #include <set>
 #include <string>
 #include <vector>
@@ -18,8 +19,10 @@ std::vector<std::string> volume_marks(const std::string& snapshot,
 // Appends the marks of `list` that belong to one of `snapshots`.
 void keep_volume_marks(const std::vector<std::string>& list, std::vector<std::string>& snapshots);
 
-// The last `copies` snapshots with each volume that `newest` has or lacks.
+// The last `copies` snapshots with each volume that `newest` has or lacks. Those that are not
+// intact are included, but not counted.
 std::set<std::string> last_volume_copies(const std::vector<std::string>& list,
-                                         const std::string& newest, std::size_t copies);
+                                         const std::string& newest, std::size_t copies,
+                                         const std::function<bool(const std::string&)>& is_intact);
 
 }  // namespace skiff::backup
