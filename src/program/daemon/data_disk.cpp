@@ -115,6 +115,7 @@ bool has_disk_label(const std::string& data_dir, const DataDisk& disk) {
 }
 
 // Without its disk, the image store would start anew, and miss the images once it is mounted.
+// Any disk will do for it, because images can be pulled again.
 std::array<std::string, 2> directories_with_disks(const std::string& data_dir) {
   return {data_dir, data_dir + "/images"};
 }
@@ -129,8 +130,8 @@ Result<void> update_disk_record(const std::string& data_dir, const std::string& 
   SKIFF_TRY(const sys::MountEntry top_mount, mount_holding(resolved_path(top)));
   SKIFF_TRY(bool needed, needs_disk_record(real, mount));
   if (data_dir != top && mount.mount_point == top_mount.mount_point) needed = false;
-  const DataDisk disk =
-      expected == ExpectedDisk::same ? disk_of(mount) : DataDisk{mount.mount_point, ""};
+  const bool is_same = expected == ExpectedDisk::same && data_dir == top;
+  const DataDisk disk = is_same ? disk_of(mount) : DataDisk{mount.mount_point, ""};
   const DiskRecord wanted{data_dir, real, disk,
                           fmt::format("{}/{:.16}.json", kDiskRecords, pki::sha256_hex(data_dir))};
   // First, so that no record contradicts the label after a power failure.

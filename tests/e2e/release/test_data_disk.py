@@ -122,7 +122,7 @@ def test_a_server_also_waits_for_the_disk_of_its_images(disk):
     used_server(server.data)
     loop_disks.unmount(disk)
     assert f"its disk is not mounted at {disk};" in server.refused()
-    mount(disk)
+    loop_disks.mount_new(disk)  # a blank one will do
     assert has_its_data(server)
 
 

@@ -85,10 +85,13 @@ Task<void> LostClaimReporter::run() {
 }
 
 Task<Result<void>> LostClaimReporter::report(Ptr<corev1::Node> node) {
-  auto list = [all = options_.storage_dirs()]() -> Result<VolumeClaimRecords> {
+  auto list = [root = options_.root_dir,
+               all = options_.storage_dirs()]() -> Result<VolumeClaimRecords> {
     VolumeClaimRecords out;
-    for (const std::string& storage : all)
+    for (const std::string& storage : all) {
+      SKIFF_CHECK(require_storage_disk(root, storage));
       std::ranges::move(list_volume_claims(storage), std::back_inserter(out));
+    }
     return out;
   };
   SKIFF_CO_TRY(VolumeClaimRecords records, co_await calls_.run("list", kVolumeCallTimeout, list));

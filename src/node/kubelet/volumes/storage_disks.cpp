@@ -31,8 +31,8 @@ Result<void> require_storage_disk(const std::string& root, const std::string& st
   const std::string record = fmt::format("{}/{:.16}", directory, pki::sha256_hex(storage));
   const std::string recorded = files::read_or_empty(record);
   const std::string top = top_of_file_system(storage);
-  if (!recorded.empty()) {
-    if (top == recorded) return {};
+  if (top == recorded) return {};
+  if (!recorded.empty() && !top.starts_with(recorded + "/")) {
     return Error{Code::not_found,
                  fmt::format("the disk of {} is not mounted at {}; mount it, or remove {} to "
                              "create volumes without it",

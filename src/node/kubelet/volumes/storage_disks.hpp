@@ -10,8 +10,8 @@
 
 namespace skiff::kubelet {
 
-// Fails with a remedy if the recorded disk of `storage` is not mounted. Records the disk if there
-// is no record yet. `root` is the kubelet's directory. Blocks.
+// Fails with a remedy if the recorded disk of `storage` is not mounted. Otherwise records the
+// disk. `root` is the kubelet's directory. Blocks.
 Result<void> require_storage_disk(const std::string& root, const std::string& storage);
 
 }  // namespace skiff::kubelet
