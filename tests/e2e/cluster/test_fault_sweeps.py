@@ -93,6 +93,14 @@ def boot(server):
     return server.begin()
 
 
+def starts_despite_conflicts(server):
+    """Restarts the server after a conflict, as its service manager does. Returns whether it has started."""
+    log = server.log().rpartition(BOOT)[2]
+    if OLD_CONFLICT in log and not server.running:
+        boot(server)
+    return "skiff is ready" in log
+
+
 def salvage_by_hand(server, workload):
     """Returns the objects that have lost a write. The command must have named them, or said that it cannot."""
     if server.running:
@@ -199,9 +207,8 @@ def test_boots_after_power_cuts_and_bit_rot(kind, boots, rng, tmp_path, pytestco
         for server in servers:
             server.binary = old_binary if rolls_back else SKIFF
             boot(server)
-        for server in servers * 2 if rolls_back else []:
-            if not comes_up(server) and OLD_CONFLICT in server.log().rpartition(BOOT)[2]:
-                boot(server)  # as its service manager does
+        if rolls_back and len(servers) > 1:
+            wait_for("the old release", lambda: all([starts_despite_conflicts(server) for server in servers]), 120)
         if not all([comes_up(server) for server in servers]):
             assert len(kind) == 1, "a server with intact peers needs a person"
             wait_for("the application without the API", lambda: curl(first.network, url, seconds=1) == page, 120)
