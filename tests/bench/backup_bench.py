@@ -55,7 +55,7 @@ def start_database(options, rows):
     server = limit_memory(Server(name="old"), options.mib << 20).start_node()
     make_image(server.files / "postgres.tar")
     server.skiff("image", "import", server.files / "postgres.tar")
-    server.api.create(DATABASE.replace("postgres -c", "postgres -c max_wal_size=128MB -c"))
+    server.api.create(DATABASE.replace("postgres -c", "postgres -c jit=off -c max_wal_size=128MB -c"))
     server.api.wait_ready("db-0", seconds=300)
     # In the background, because an exec has a time limit.
     server.api.sh("db-0", f'(psql -h /tmp -c "{FILL.format(rows=rows)}"; touch /tmp/filled) >/dev/null 2>&1 &')
