@@ -300,7 +300,8 @@ Result<void> ArchiveWriter::add_extents(const sys::TreeEntry& entry, const Exten
   // libarchive writes the list of extents only with the first byte. It fills the rest of an entry
   // with zeros, so the archive can go on after a file that is unreadable.
   if (entry.size > 0 && (!written || extents.ranges().empty())) {
-    const Result<void> begun = write_data({"", 1});
+    constexpr char kZero = 0;
+    const Result<void> begun = write_data({&kZero, 1});
     if (written) return begun;
   }
   return written;

@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "skiff/lib/base/atomic_file.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/pki/keys.hpp"
