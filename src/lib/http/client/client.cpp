@@ -295,12 +295,14 @@ Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool
   std::unique_ptr<Stream> stream = request->body_follows ? nullptr : pool->take(request->origin);
   for (;;) {
     const bool may_retry = stream != nullptr && is_safe(request->method);
+    const std::uint64_t generation = pool->generation;  // it may change during the handshake
     if (!stream) {
       SKIFF_CO_TRY(stream, co_await connect(pool, request->url, request->proxy));
     }
     if (request->sent != nullptr) *request->sent = true;
-    auto response = std::make_unique<ResponseReader>(
-        pool, request->origin, std::exchange(stream, nullptr), request->method == Method::head);
+    auto response =
+        std::make_unique<ResponseReader>(pool, request->origin, std::exchange(stream, nullptr),
+                                         generation, request->method == Method::head);
     if (request->body_follows) {
       co_await response->send_header(std::move(request->head), request->chunked);
       co_return response;

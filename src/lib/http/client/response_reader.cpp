@@ -25,12 +25,13 @@ class DetachedConnection final : public StreamBytes {
 }  // namespace
 
 ResponseReader::ResponseReader(std::shared_ptr<Pool> pool, std::string origin,
-                               std::unique_ptr<Stream> stream, bool no_body)
+                               std::unique_ptr<Stream> stream, std::uint64_t generation,
+                               bool no_body)
     : pool_(std::move(pool)),
       origin_(std::move(origin)),
       stream_(std::move(stream)),
       parser_(std::make_unique<ResponseParser>(pool_->options.max_header_bytes, no_body)),
-      generation_(pool_->generation),
+      generation_(generation),
       no_body_(no_body) {}
 
 Task<void> ResponseReader::send_header(std::string header, bool chunked) {

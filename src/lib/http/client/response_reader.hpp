@@ -50,8 +50,9 @@ struct Pool {
 
 class ResponseReader final : public RequestStream {
  public:
+  // `generation` is the pool's from before the stream was connected or taken.
   ResponseReader(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
-                 bool no_body);
+                 std::uint64_t generation, bool no_body);
 
   // Sends `out`, and reads the response header, which also reports errors in sending.
   Task<Result<void>> exchange(Outgoing out);

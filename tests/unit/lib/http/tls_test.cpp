@@ -237,6 +237,48 @@ TEST_CASE("parsed identities are shared, and only unused ones are dropped") {
   CHECK(ParsedIdentity::cached({pem.certificate_pem, other_key}).has_error());
 }
 
+TEST_CASE("a connection whose handshake outlasts the client's certificate is not used again") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  const Authorities ca;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(ca, named("server"));
+  TestServer server(loop.env, handler, options);
+  const auto as = [&](const char* name) {
+    TlsClientOptions tls;
+    tls.ca_pem = ca.trusted.certificate_pem;
+    tls.identity = identity(make_leaf(ca.trusted, named(name)));
+    return tls;
+  };
+  const TlsClientOptions former = as("former"), renewed = as("renewed");
+  Client client(loop.env);
+  bool has_answer = false;
+  const auto ask = [&]() -> Task<void> {
+    CHECK((co_await client.request(get(url_of(server, "/whoami", true)))).has_value());
+    has_answer = true;
+  };
+  auto body = [&]() -> Task<void> {
+    // Renews the certificate at each step of a request in turn.
+    for (int steps = 0, last = 200; steps <= last; ++steps) {
+      REQUIRE(client.set_tls(former).has_value());
+      has_answer = false;
+      TaskGroup request(loop.env.executor);
+      request.spawn("request", ask());
+      for (int i = 0; i < steps; ++i) co_await yield();
+      if (has_answer) last = steps;
+      REQUIRE(client.set_tls(renewed).has_value());
+      co_await request.join();
+      const auto next = co_await client.request(get(url_of(server, "/whoami", true)));
+      REQUIRE(next.has_value());
+      CHECK(next->body.starts_with("renewed"));
+    }
+    client.close_idle();
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
 TEST_CASE("the certificate is replaced while the server runs") {
   Loop loop;
   TestHandler handler(loop.env);
