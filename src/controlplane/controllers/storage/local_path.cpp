@@ -59,14 +59,13 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
   }
 }
 
-// How long new volumes wait for a node to name its lost claims. Release 0.2.0 never does.
+// How long new volumes wait for a ready node to name its lost claims. Release 0.2.0 never does.
 constexpr Duration kLostClaimsTimeout = 1min;
 
-bool is_about_to_name_lost_claims(corev1::Node node) {
+bool has_yet_to_name_lost_claims(corev1::Node node) {
   const auto annotations = node.annotations();
   return annotations[wellknown::kRestoreChecked] != annotations[wellknown::kStateRestored] &&
-         annotations.contains(kLocalDirectory) &&
-         api::find_condition(node.status(), "Ready").status() == "True";
+         annotations.contains(kLocalDirectory);
 }
 
 bool has_lost_data_of(corev1::Node node, Pvc claim) {
@@ -100,6 +99,11 @@ class LocalPathProvisioner final : public LoopController {
       return all_where(volumes_, [&](Pv pv) { return pv.labels()[kLocalNode] == node.name(); });
     };
     watches<corev1::Node>(volumes_on, when::deleted);
+    watches<corev1::Node>(unbound_claims, [](corev1::Node previous, corev1::Node current) {
+      return has_yet_to_name_lost_claims(previous) &&
+             (!has_yet_to_name_lost_claims(current) ||
+              api::is_ready(previous) != api::is_ready(current));
+    });
     claims_.add_index(kWaitingByNode, [](Pvc claim) -> std::vector<std::string> {
       if (!claim.spec().volume_name().empty()) return {};
       return {claim.annotations()[kSelectedNode]};
@@ -165,14 +169,25 @@ class LocalPathProvisioner final : public LoopController {
     return nullptr;
   }
 
-  // The selected node looks for lost data itself, before it creates a directory.
-  bool waits_for_lost_claims(corev1::Node selected) {
-    const auto is_awaited = [&](const auto& node) {
-      return node->name() != selected.name() && is_about_to_name_lost_claims(*node);
-    };
-    if (std::ranges::none_of(nodes_.all(), is_awaited)) return false;
-    const std::string restore = selected.annotations()[wellknown::kStateRestored];
-    return now() < waiting_since_.try_emplace(restore, now()).first->second + kLostClaimsTimeout;
+  // Whether another node may still turn out to have the claim's data. The selected node looks for
+  // lost data itself, before it creates a directory.
+  bool waits_for_lost_claims(Pvc claim, corev1::Node selected, Outcome& outcome) {
+    bool waits = false;
+    for (const auto& node : nodes_.all()) {
+      if (node->name() == selected.name() || !has_yet_to_name_lost_claims(*node)) continue;
+      if (!api::is_ready(*node)) {
+        event(claim, "Warning", "WaitingForNode",
+              fmt::format("Node {} has been down since a restore, and may have the data of a lost "
+                          "claim of this name; start it, or delete the Node",
+                          node->name()));
+        return true;
+      }
+      const std::string restore = selected.annotations()[wellknown::kStateRestored];
+      const WallTime since = waiting_since_.try_emplace(restore, now()).first->second;
+      waits = now() < since + kLostClaimsTimeout;
+    }
+    if (waits) outcome.requeue_after = 5s;
+    return waits;
   }
 
   // The scheduler then places the claim's pods on that node, as it did with the lost volume.
@@ -204,10 +219,7 @@ class LocalPathProvisioner final : public LoopController {
         !has_lost_data_of(*node, *claim)) {
       if (const Ptr<corev1::Node> holder = find_lost_data(*claim))
         co_return co_await select_node(claim, holder);
-      if (waits_for_lost_claims(*node)) {
-        outcome.requeue_after = 250ms;
-        co_return outcome;
-      }
+      if (waits_for_lost_claims(*claim, *node, outcome)) co_return outcome;
     }
     Result<Document<Pv>> volume =
         Error{Code::invalid,
