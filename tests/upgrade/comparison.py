@@ -92,6 +92,8 @@ def read_objects(api):
 
     def is_settled():
         states.append(_read_objects(api))
+        if "is stale" in str([fields for key, fields in states[-1].items() if key.startswith("nodes ")]):
+            return False  # a node has not caught up since the last restart
         return len(states) > 1 and not _unexpected(*states[-2:], ANY_UPGRADE)
 
     wait_for("settled objects", is_settled, pause=2)
