@@ -6,7 +6,7 @@ import pytest
 
 import loop_disks
 from api import ApiError
-from clusters import NO_NODE, Cluster, http_status, wait_for_status
+from clusters import FEW_ELECTIONS, NO_NODE, Cluster, http_status, wait_for_status
 from common import run, wait_equal, wait_for
 from manifests import manifest
 
@@ -78,7 +78,7 @@ def test_nodes_send_heartbeats_meanwhile(tmp_path):
 @pytest.mark.full
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_other_servers_take_over(tmp_path, role):
-    cluster = Cluster(*NO_NODE)
+    cluster = Cluster(*NO_NODE, *FEW_ELECTIONS)
     for server in cluster:
         give_disk(server, tmp_path / server.name)
     leader = cluster.start().leader()
@@ -92,6 +92,8 @@ def test_other_servers_take_over(tmp_path, role):
             return renew(other.api, next(holders))
 
     with stalled(failing):
+        for _ in range(3):
+            renew(other.api, next(holders))
         wait_for("a failing /readyz", lambda: is_renewed() and http_status(failing, "/readyz") != 200)
         wait_for_status(other, f"server {failing.name} is unhealthy: .*disk")
         wait_for("a renewal", is_renewed)
