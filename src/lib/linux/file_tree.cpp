@@ -85,6 +85,7 @@ class TreeWalk {
   static constexpr std::size_t kMaxOpenLevels = 32;
   // A level takes at most half of what the levels above it have left of these, but at least one.
   static constexpr std::size_t kMaxPending = 8192;
+  static constexpr std::size_t kBufferBytes = 32768;
 
   struct Level {
     UniqueFd fd;
@@ -124,11 +125,17 @@ class TreeWalk {
     Level& level = levels_.back();
     const int directory = level.fd.get();
     off_t position = *std::exchange(level.unread, std::nullopt);
-    const bool is_positioned = position == 0 || ::lseek(directory, position, SEEK_SET) >= 0;
-    const std::unique_ptr<DIR, int (*)(DIR*)> entries(
-        is_positioned ? ::fdopendir(::fcntl(directory, F_DUPFD_CLOEXEC, 0)) : nullptr, ::closedir);
-    if (!entries) return record_error();
-    while (const dirent* entry = ::readdir(entries.get())) {
+    if (position != 0 && ::lseek(directory, position, SEEK_SET) < 0) return record_error();
+    // Not readdir(), whose stream takes six more system calls and a buffer for each directory.
+    for (ssize_t size = 0, at = 0;;) {
+      if (at == size) {
+        at = 0;
+        size = ::getdents64(directory, buffer_.get(), kBufferBytes);
+        if (size < 0) record_error();
+        if (size <= 0) return;
+      }
+      const auto* entry = reinterpret_cast<const dirent64*>(buffer_.get() + at);
+      at += entry->d_reclen;
       // On 32 bits, ext4's positions are hashes that collide, and a seek goes to the first entry.
       const bool can_resume = std::exchange(position, entry->d_off) != entry->d_off;
       const std::string_view name = entry->d_name;
@@ -170,6 +177,7 @@ class TreeWalk {
 
   Visit visit_;
   Leave leave_;
+  std::unique_ptr<char[]> buffer_ = std::make_unique_for_overwrite<char[]>(kBufferBytes);
   std::vector<Level> levels_;
   int error_ = 0;
   bool has_read_in_parts_ = false;
