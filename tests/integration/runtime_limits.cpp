@@ -33,7 +33,7 @@ TEST_CASE("CPU usage is throttled at the quota") {
   c.resources.cpu_shares = 204;
   std::string id = f.start(pod, c);
   auto usage = [&] {
-    auto all = f.must(f.runtime().container_stats(pod));
+    auto all = f.must(f.runtime().container_stats(pod, skiff::runtime::LayerSizes::omitted));
     REQUIRE(all.size() == 1);
     CHECK(all[0].container_id == id);
     return all[0].usage;
@@ -68,7 +68,10 @@ TEST_CASE("limits can be updated while the container runs, and persist") {
   auto c = f.command({"/bin/sleep", "1000"});
   c.resources.memory_limit_bytes = 64 << 20;
   std::string id = f.start(pod, c);
-  auto limit = [&] { return f.must(f.runtime().container_stats(pod))[0].usage.memory_limit; };
+  auto limit = [&] {
+    return f.must(f.runtime().container_stats(pod, skiff::runtime::LayerSizes::omitted))[0]
+        .usage.memory_limit;
+  };
   CHECK(limit() == 64U << 20U);
   for (std::int64_t bytes : {128 << 20, 48 << 20}) {
     auto resources = f.runtime().container_status(id)->config.resources;

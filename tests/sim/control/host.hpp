@@ -77,7 +77,8 @@ class SimRuntime final : public runtime::Runtime {
   Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
     co_return runtime::SandboxDiskUsage();
   }
-  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
+  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string,
+                                                                     runtime::LayerSizes) override {
     return unsupported<std::vector<runtime::ContainerUsage>>();
   }
   Task<Result<runtime::Usage>> sandbox_stats(std::string) override {

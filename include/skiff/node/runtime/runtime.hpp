@@ -233,6 +233,9 @@ struct Usage : sys::CgroupStats {
   WallTime at;  // when it was measured
 };
 
+// Measuring a writable layer visits each of its files.
+enum class LayerSizes : std::uint8_t { omitted, measured };
+
 struct ContainerUsage {
   std::string container_id;
   std::string sandbox_id;
@@ -401,7 +404,8 @@ class Runtime {
   virtual Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) = 0;
 
   // Running containers only; `sandbox_id` "" for all.
-  virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) = 0;
+  virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id,
+                                                                    LayerSizes layers) = 0;
   // Returns the usage of the pod's cgroup.
   virtual Task<Result<Usage>> sandbox_stats(std::string id) = 0;
   // Works without cgroups too.

@@ -380,7 +380,9 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, D
   const std::size_t index = choose_pod_to_evict(candidates, breach.resource);
   const std::shared_ptr<PodWorker> chosen = workers[index];
   if (breach.resource == "memory" && chosen->has_running_containers()) {
-    if (const auto stats = co_await runtime_.container_stats(chosen->sandbox())) {
+    const auto stats =
+        co_await runtime_.container_stats(chosen->sandbox(), runtime::LayerSizes::omitted);
+    if (stats) {
       for (const auto& c : *stats)
         candidates[index].containers[c.name] = c.usage.memory_working_set;
     }

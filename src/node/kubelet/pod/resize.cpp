@@ -264,7 +264,8 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
     if (!container.is_set() || !instance) continue;
     const runtime::Resources desired = container_limits(*pod_, container);
     if (!lowers_memory_limit(instance->config.resources, desired)) continue;
-    SKIFF_CO_TRY(const auto usages, co_await ctx_.runtime.container_stats(sandbox));
+    SKIFF_CO_TRY(const auto usages,
+                 co_await ctx_.runtime.container_stats(sandbox, runtime::LayerSizes::omitted));
     const auto entry =
         std::ranges::find(usages, instance->id, &runtime::ContainerUsage::container_id);
     if (entry == usages.end()) continue;  // it has exited

@@ -129,7 +129,7 @@ std::map<std::string, runtime::SandboxConfig> ready_sandboxes(runtime::Runtime& 
 
 Task<std::string> StatsProvider::resource_metrics() {
   Exposition out;
-  const auto containers = co_await runtime_.container_stats("");
+  const auto containers = co_await runtime_.container_stats("", runtime::LayerSizes::omitted);
   const auto pods = ready_sandboxes(runtime_);
   for (const auto& pod : pods) {
     const auto usage = co_await runtime_.sandbox_stats(pod.first);
@@ -164,15 +164,14 @@ Task<std::string> StatsProvider::resource_metrics() {
 
 Task<std::string> StatsProvider::cadvisor_metrics() {
   Exposition out;
-  const auto containers = co_await runtime_.container_stats("");
+  const auto containers = co_await runtime_.container_stats("", runtime::LayerSizes::measured);
   const auto pods = ready_sandboxes(runtime_);
-  std::map<std::string, int> pids = network_processes();
+  PodNetworks networks = co_await measure_pod_networks();
   for (const auto& pod : pods) {
     const auto usage = co_await runtime_.sandbox_stats(pod.first);
     if (usage) add_cgroup(out, cadvisor_labels(pod.second, "", "", ""), *usage);
     // cAdvisor attributes the network to the pause container, and queries select it by image.
-    const auto interfaces = co_await network_usage(pids[pod.first]);
-    for (const InterfaceUsage& interface : interfaces) {
+    for (const InterfaceUsage& interface : networks[pod.first]) {
       add_interface(out, cadvisor_labels(pod.second, "", "pause", pod.first), interface);
     }
   }

@@ -114,13 +114,11 @@ std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, const runti
 }
 
 void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> out,
-                                        const runtime::ContainerUsage& usage,
-                                        const DiskUsage& disk) {
+                                        const runtime::ContainerUsage& usage) {
   const auto status = runtime_.container_status(usage.container_id);
   const WallTime started = status && status->started_at ? *status->started_at : usage.usage.at;
   out.set_name(usage.name).set_start_time(format_time(started));
   set_usage_stats(out, usage.usage, update_cpu_rate(usage.container_id, usage.usage));
-  set_disk_stats(out.rootfs(), disk, usage.writable_layer_bytes, usage.usage.at);
 }
 
 Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
@@ -172,7 +170,8 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   Document<statsapi::Summary> out;
   set_node_stats(out.edit().node(), host.node, node_usage, at);
   if (!only_cpu_and_memory) {
-    const auto interfaces = co_await network_usage(::getpid());
+    const auto interfaces =
+        co_await env_.blocking->run([] { return read_network_usage(::getpid()); });
     const auto node = out.edit().node();
     set_network_stats(node.network(), interfaces, at);
     set_disk_stats(node.fs(), host.disk, host.disk.capacity - host.disk.available, at);
@@ -192,13 +191,21 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
 Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
                                         bool only_cpu_and_memory) {
   Document<statsapi::Summary>& out = *summary;
-  const auto containers = co_await runtime_.container_stats("");
+  const auto layers =
+      only_cpu_and_memory ? runtime::LayerSizes::omitted : runtime::LayerSizes::measured;
+  std::map<std::string, std::vector<ContainerUsage>> containers;  // by sandbox
+  if (auto all = co_await runtime_.container_stats("", layers)) {
+    for (ContainerUsage& c : *all) containers[c.sandbox_id].push_back(std::move(c));
+  }
   const WallTime at = env_.clock->wall();
   runtime::Usage all_pods{{}, at};
   std::uint64_t pods_rate = 0;
-  std::map<std::string, int> pids = network_processes();
+  PodNetworks networks;
   VolumeManager::UsageByPod claims;
-  if (!only_cpu_and_memory) claims = co_await volumes_.usage(pods_());
+  if (!only_cpu_and_memory) {
+    networks = co_await measure_pod_networks();
+    claims = co_await volumes_.usage(pods_());
+  }
   std::map<std::string, PodPtr> specs;
   for (const PodPtr& spec : pods_()) specs[spec->uid()] = spec;
   out.edit().pods().reset();
@@ -210,9 +217,11 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
         .set_namespace(sandbox.config.name_space)
         .set_uid(sandbox.config.uid);
     pod.set_start_time(format_time(sandbox.created_at)).containers().reset();
-    for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
-      if (c.sandbox_id == sandbox.id)
-        set_container_stats(pod.containers().add(), c, host.layer_disk);
+    for (const ContainerUsage& c : containers[sandbox.id]) {
+      const auto container = pod.containers().add();
+      set_container_stats(container, c);
+      if (only_cpu_and_memory) continue;
+      set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer_bytes, c.usage.at);
     }
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {
@@ -225,8 +234,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
       pods_cpu_ += usage->cpu_nanoseconds - std::min(before, usage->cpu_nanoseconds);
     }
     if (only_cpu_and_memory) continue;
-    const auto interfaces = co_await network_usage(pids[id]);
-    if (!interfaces.empty()) set_network_stats(pod.network(), interfaces, at);
+    if (!networks[id].empty()) set_network_stats(pod.network(), networks[id], at);
     for (const VolumeManager::ClaimUsage& claim : claims[sandbox.config.uid]) {
       const auto volume = pod.volume().add().set_name(claim.volume);
       set_disk_stats(volume, claim.disk, claim.disk.used, at);
@@ -247,16 +255,16 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
                   pods_rate);
 }
 
-std::map<std::string, int> StatsProvider::network_processes() const {
-  std::map<std::string, int> out;
+Task<StatsProvider::PodNetworks> StatsProvider::measure_pod_networks() {
+  std::map<std::string, int> pids;  // a process in the network namespace of each sandbox
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
-    if (c.state == runtime::ContainerState::running) out[c.sandbox_id] = c.pid;
+    if (c.state == runtime::ContainerState::running) pids[c.sandbox_id] = c.pid;
   }
-  return out;
-}
-
-Task<std::vector<InterfaceUsage>> StatsProvider::network_usage(int pid) {
-  co_return co_await env_.blocking->run([pid] { return read_network_usage(pid); });
+  co_return co_await env_.blocking->run([&pids] {
+    PodNetworks out;
+    for (const auto& [sandbox, pid] : pids) out[sandbox] = read_network_usage(pid);
+    return out;
+  });
 }
 
 }  // namespace skiff::kubelet

@@ -84,10 +84,10 @@ class StatsProvider {
   void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
                       std::optional<runtime::Usage> node_usage, WallTime at);
   void set_container_stats(api::Editor<statsapi::ContainerStats> out,
-                           const runtime::ContainerUsage& usage, const DiskUsage& disk);
-  // Returns a process in the network namespace of each sandbox that has a running container.
-  std::map<std::string, int> network_processes() const;
-  Task<std::vector<InterfaceUsage>> network_usage(int pid);
+                           const runtime::ContainerUsage& usage);
+  // By sandbox, for those that have a running container.
+  using PodNetworks = std::map<std::string, std::vector<InterfaceUsage>>;
+  Task<PodNetworks> measure_pod_networks();
 
   Env env_;
   const Options& options_;

@@ -73,7 +73,8 @@ class RuntimeImpl final : public Runtime {
   Task<Result<std::unique_ptr<Stream>>> exec(std::string id, ExecRequest request) override;
   Task<Result<std::unique_ptr<Stream>>> attach(std::string id, bool with_stdin) override;
   Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) override;
-  Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) override;
+  Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id,
+                                                            LayerSizes layers) override;
   Task<Result<Usage>> sandbox_stats(std::string id) override;
   Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) override;
   Task<std::optional<RuntimeEvent>> next_event() override;

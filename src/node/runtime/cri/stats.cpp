@@ -22,7 +22,8 @@ std::uint64_t written_bytes(const Layout& layout, const std::string& id) {
 
 }  // namespace
 
-Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id) {
+Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id,
+                                                                       LayerSizes layers) {
   std::vector<StatsTarget> targets;
   for (const auto& [id, c] : containers_) {
     if (c->status.state != ContainerState::running) continue;
@@ -37,13 +38,15 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     targets.push_back(std::move(target));
   }
   // Rates need the time of each reading, and scanning the layers between them can take seconds.
-  auto work = [targets, layout = layout_, clock = env_.clock, cgroups = cgroups_.get()]() mutable {
+  auto work = [targets, layers, layout = layout_, clock = env_.clock,
+               cgroups = cgroups_.get()]() mutable {
     std::vector<ContainerUsage> out;
     for (auto& target : targets) {
       auto stats = cgroups->stats(target.group);
       if (!stats) continue;  // the container has exited
       target.usage.usage = Usage{std::move(*stats), clock->wall()};
-      target.usage.writable_layer_bytes = written_bytes(layout, target.usage.container_id);
+      if (layers == LayerSizes::measured)
+        target.usage.writable_layer_bytes = written_bytes(layout, target.usage.container_id);
       out.push_back(std::move(target.usage));
     }
     return out;

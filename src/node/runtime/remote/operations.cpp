@@ -329,7 +329,8 @@ Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port
 
 // Cgroups come first: they have more figures than the CRI, and eviction must work without an
 // answer.
-Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
+Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id,
+                                                                         LayerSizes /*layers*/) {
   const v1::ListContainerStatsRequest request{sandbox_id};
   const auto reply = co_await client_.query<grpc::ListOf<v1::ContainerStats>>(
       "RuntimeService/ListContainerStats", grpc::encode(request), kStatsTimeout);
@@ -370,7 +371,7 @@ Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
 }
 
 Task<Result<SandboxDiskUsage>> RemoteRuntime::disk_usage(std::string sandbox_id) {
-  SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id));
+  SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id, LayerSizes::measured));
   SandboxDiskUsage out;
   for (const ContainerUsage& c : all) out.containers[c.name] = c.writable_layer_bytes;
   co_return out;

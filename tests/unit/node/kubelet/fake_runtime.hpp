@@ -156,7 +156,8 @@ class FakeRuntime : public runtime::Runtime {
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
   Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override { co_return layers; }
-  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
+  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string,
+                                                                     runtime::LayerSizes) override {
     co_return refused();
   }
   Task<Result<runtime::Usage>> sandbox_stats(std::string) override { co_return refused(); }

@@ -14,7 +14,9 @@ struct MeasuredRuntime final : builders::FakeRuntime {
   using FakeRuntime::FakeRuntime;
   std::vector<runtime::SandboxStatus> list_sandboxes() const override { return listed; }
   Task<Result<runtime::Usage>> sandbox_stats(std::string) override { co_return usage; }
-  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
+  Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(
+      std::string, runtime::LayerSizes layers) override {
+    last_layers = layers;
     std::vector<runtime::ContainerUsage> out;
     for (const auto& sandbox : listed) out.push_back({"c1", sandbox.id, "a", usage});
     co_return out;
@@ -22,6 +24,7 @@ struct MeasuredRuntime final : builders::FakeRuntime {
 
   std::vector<runtime::SandboxStatus> listed;
   runtime::Usage usage;
+  runtime::LayerSizes last_layers{};
 };
 
 Task<void> summarize(StatsProvider* stats, Value* out) { *out = co_await stats->summary(false); }
@@ -54,6 +57,12 @@ TEST_CASE("the summary has system containers, stalls, logs and volumes") {
   CHECK(pod.containers()[0].logs().used_bytes() > 0);
   CHECK(pod.volume()[0].used_bytes() > 0);
   CHECK(read().node().has_network());
+  CHECK(measured.last_layers == runtime::LayerSizes::measured);
+  const auto without_disks = [&]() -> Task<void> { value = co_await stats.summary(true); };
+  node.tasks.group.spawn("summary", without_disks());
+  node.loop.run(10s);
+  CHECK(measured.last_layers == runtime::LayerSizes::omitted);
+  CHECK_FALSE(statsapi::Summary(value).pods()[0].containers()[0].has_rootfs());
   measured.listed.clear();
   const auto system = read().node().system_containers();
   CHECK(find_named(system, "kubelet").memory().rss_bytes() > 0);
