@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <sys/inotify.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 
 #include <boost/asio/io_context.hpp>
@@ -179,7 +178,6 @@ Task<void> Runner::watch(UniqueFd events, api::Value names) {
 
 int run(const Program& program) {
   ::signal(SIGPIPE, SIG_IGN);
-  ::prctl(PR_SET_NAME, "skiff-serving");
   (void)!::chdir("/");                    // so that it keeps no file system busy
   ::listen(kControlListener, SOMAXCONN);  // so that SO_PEERCRED names this process
   log::set_sink([](std::string_view line) {

@@ -3,6 +3,8 @@
 
 #include <nss.h>
 #include <openssl/crypto.h>
+#include <sys/auxv.h>
+#include <sys/prctl.h>
 
 #include <algorithm>
 #include <csignal>
@@ -173,16 +175,7 @@ int unknown_command(const std::string& name, const std::vector<Command>& command
   return 1;
 }
 
-}  // namespace
-
-int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
-  // Dispatch the shim first: every page it touches stays resident for the pod's lifetime.
-  if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
-    return runtime::shim_main(argc - 1, argv + 1);
-  }
-  if (argc > 1 && argv[1] == dns::kCommand) return dns::process_main();  // for the same reason
-  // A parent can pass on an ignored SIGCHLD, with which no child's exit status is reported.
-  ::signal(SIGCHLD, SIG_DFL);
+void keep_host_modules_out() {
   // A static executable crashes in NSS modules that it loads from the host, such as libnss_systemd.
   // These two are built into the C library.
   __nss_configure_lookup("passwd", "files");
@@ -190,7 +183,35 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   // The first use of OpenSSL would load the host's openssl.cnf, which can require such modules too.
   // Its cleanup at exit would crash an isolated call that still uses it.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, nullptr);
+}
+
+// The kernel names a process after the last part of the path that it executes, which is "exe" or a
+// descriptor's number when skiff starts itself. The helper "unpack-layer" becomes "skiff-unpack".
+void name_process(std::string_view helper = "") {
+  const auto* path = reinterpret_cast<const char*>(::getauxval(AT_EXECFN));
+  if (path == nullptr || !std::string_view(path).starts_with("/proc/self/")) return;
+  std::string name = "skiff";
+  if (!helper.empty()) name.append("-").append(helper.substr(0, helper.find('-')));
+  ::prctl(PR_SET_NAME, name.c_str());
+}
+
+}  // namespace
+
+int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
+  name_process();
+  // Dispatch the shim first: every page it touches stays resident for the pod's lifetime.
+  if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
+    return runtime::shim_main(argc - 1, argv + 1);
+  }
+  if (argc > 1 && argv[1] == dns::kCommand) {  // for the same reason
+    name_process(argv[1]);
+    return dns::process_main();
+  }
+  // A parent can pass on an ignored SIGCHLD, with which no child's exit status is reported.
+  ::signal(SIGCHLD, SIG_DFL);
+  keep_host_modules_out();
   if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
+    name_process(argv[1]);
     return runtime::unpack_main(argc - 1, argv + 1);
   }
   if (argc == 1 && std::getenv("CNI_COMMAND") != nullptr) return network::cni_plugin_main();
@@ -207,6 +228,7 @@ int run_main(int argc, char** argv, std::span<const FeatureFactory> features) {
   };
   std::string command = argc > 1 ? argv[1] : "";
   if (const Command* helper = find(Command::Invocation::helper_process, command)) {
+    name_process(command);
     return cmdutil::run_command(helper->run, {"skiff " + command, {argv + 2, argv + argc}});
   }
   escape_standard_streams();
