@@ -85,14 +85,15 @@ def image_config(layers, command, entrypoint=None, search="/bin", **settings):
     ).encode()
 
 
-def docker_archive(path, name, command, entrypoint=None, layers=None, search="/bin", **settings):
-    """What `docker save` writes: an image of these layers, busybox when there are none, with `search` as its PATH."""
+def docker_archive(path, name, command, entrypoint=None, layers=None, search="/bin", gzipped=None, **settings):
+    """What `docker save` writes: an image of these layers, busybox when there are none, with `search` as its PATH.
+    `gzipped` has the blobs to store in place of the layers."""
     layers = layers or [busybox_rootfs()]
     names = [f"{number}.tar" for number in range(len(layers))]
     config = image_config(layers, command, entrypoint, search, **settings)
     manifest = json.dumps([{"Config": "config.json", "RepoTags": [name], "Layers": names}]).encode()
     with tarfile.open(path, "w") as tar:
-        for file, data in [("config.json", config), *zip(names, layers), ("manifest.json", manifest)]:
+        for file, data in [("config.json", config), *zip(names, gzipped or layers), ("manifest.json", manifest)]:
             info = tarfile.TarInfo(file)
             info.size = len(data)
             tar.addfile(info, io.BytesIO(data))
