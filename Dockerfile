@@ -5,7 +5,8 @@ COPY third_party/packages.txt /tmp/
 RUN export DEBIAN_FRONTEND=noninteractive \
  && apt-get update \
  && apt-get upgrade -y \
- && awk '$1 == "build" && $3 != "bookworm" { sub("/backports", ""); print $2 }' /tmp/packages.txt \
+ && awk -v own="$(dpkg --print-architecture)" \
+    '$1 == "build" && ($3 == "" || $3 == "trixie" || $3 == own) { sub("/backports", ""); print $2 }' /tmp/packages.txt \
     | xargs apt-get install -y --no-install-recommends \
  && rm -rf /var/lib/apt/lists/* \
  && git config --system safe.directory '*'

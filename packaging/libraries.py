@@ -44,9 +44,8 @@ def installed(compiler, root, shared):
         else:
             names += compiler_packages(compiler)
             native = output("dpkg", "--print-architecture").strip()
-            names += [
-                name + suffix for name in sysroot.libraries(sysroot.release()) for suffix in (":" + native, ":all")
-            ]
+            listed = sysroot.libraries(sysroot.release(), native)
+            names += [name + suffix for name in listed for suffix in (":" + native, ":all")]
         lines += output("dpkg-query", "--show", "--showformat", sysroot.PACKAGE_FORMAT, *names).splitlines()
     # dpkg also knows packages that are not installed. They have no version.
     found = [dict(zip(FIELDS, words)) for line in set(lines) if len(words := line.split()) == len(FIELDS)]

@@ -26,10 +26,11 @@ def release():
     )
 
 
-def libraries(suite, kind="build"):
-    """Returns the packages of the libraries that third_party/packages.txt lists for that release."""
+def libraries(suite, architecture, kind="build"):
+    """Returns the packages of the libraries that third_party/packages.txt lists for that release and architecture."""
     words = [line.split() for line in (ROOT / "third_party" / "packages.txt").read_text().splitlines()]
-    names = [w[1] for w in words if w[:1] == [kind] and w[1].startswith(LIBRARIES) and w[2:] in ([], [suite])]
+    limits = [], [suite], [architecture]
+    names = [w[1] for w in words if w[:1] == [kind] and w[1].startswith(LIBRARIES) and w[2:] in limits]
     return [name.removesuffix("/backports") for name in names]
 
 
@@ -73,11 +74,9 @@ def fill(architecture, target):
     options = private_apt(architecture, state, SUITE)
     (state / "packages").mkdir()
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
+    names = KERNEL_HEADERS, *libraries(SUITE, architecture), *libraries(SUITE, architecture, "sysroot")
     subprocess.run(
-        ["apt-get", *options, "download", KERNEL_HEADERS, *libraries(SUITE), *libraries(SUITE, "sysroot")],
-        check=True,
-        stdout=subprocess.DEVNULL,
-        cwd=state / "packages",
+        ["apt-get", *options, "download", *names], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
     )
     fresh.mkdir()
     # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.

@@ -5,6 +5,7 @@ import dataclasses
 import os
 import pathlib
 import pwd
+import platform
 import re
 import shutil
 import subprocess
@@ -42,9 +43,10 @@ def is_bookworm() -> bool:
 
 def listed(*kinds: str) -> list[Package]:
     release = "bookworm" if is_bookworm() else "trixie"
+    architecture = "amd64" if platform.machine() == "x86_64" else None
     packages = []
-    for kind, entry, *releases in (line.split() for line in LIST.read_text().splitlines() if line[:1].isalpha()):
-        if kind in kinds and releases in ([], [release]):
+    for kind, entry, *limit in (line.split() for line in LIST.read_text().splitlines() if line[:1].isalpha()):
+        if kind in kinds and limit in ([], [release], [architecture]):
             name, _, suite = entry.partition("/")
             packages.append(Package(name, suite == "backports" and release == "bookworm"))
     return list(dict.fromkeys(packages))

@@ -43,6 +43,13 @@ def test_a_pattern_selects_what_to_build(pattern, expected):
     assert run("python3", "-Bc", script, pattern, cwd=ROOT / "scripts").stdout == expected + "\n"
 
 
+def test_source_packages_come_from_the_archives_of_the_host():
+    script = "import sys, source_package; print(source_package.as_sources(sys.argv[1]), end='')"
+    given = "deb [a=b] URL x main\ndeb-src URL x main\n# deb URL y main\nTypes: deb deb-src\nURIs: deb\n"
+    expected = "deb-src [a=b] URL x main\n\n# deb URL y main\nTypes: deb-src\nURIs: deb\n"
+    assert run("python3", "-Bc", script, given, cwd=ROOT / "packaging").stdout == expected
+
+
 def test_only_missing_and_outdated_packages_are_installed(checkout):
     (checkout / "third_party/packages.txt").write_text(
         "# A comment\nbuild present\nbuild removed\ntest absent\ntest catch2\nbuild elsewhere sid\nfull other\n"

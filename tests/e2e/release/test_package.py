@@ -225,7 +225,9 @@ def test_the_list_has_the_libraries_of_the_link_and_no_others(archives):
     """A library that third_party/packages.txt omits would be missing from the list, and from the cross build."""
     implicit = r"lib(c6|stdc\+\+-\d+|gcc-\d+)-dev|tzdata"
     headers = r"(libboost[\d.]+|libfmt|libprotozero|libtomlplusplus|rapidjson)-dev"
-    assert {name for name in linked(HOST_BUILD) if not re.fullmatch(f"{implicit}|{headers}", name)} == archives.keys()
+    others = f"{implicit}|{headers}|libisal-dev"  # which is compiled from its source
+    assert {name for name in linked(HOST_BUILD) if not re.fullmatch(others, name)} == archives.keys()
+    assert ("libisal-dev" in linked(HOST_BUILD)) == (" isal_inflate\n" in output("nm", f"{HOST_BUILD}.debug"))
 
 
 @pytest.mark.full

@@ -2,74 +2,107 @@
 
 #include <libdeflate.h>
 
+#include <algorithm>
+
 namespace skiff::runtime {
 namespace {
 
-constexpr std::size_t kGzipTrailerBytes = 8;
+constexpr std::size_t kGzipHeaderBytes = 10, kGzipTrailerBytes = 8;
 
-Error gzip_error(std::string_view cause) {
-  return invalid("failed to unpack the layer: gzip: " + std::string(cause));
+std::uint64_t gzip_number(std::string_view little_endian) {
+  std::uint64_t number = 0;
+  for (std::size_t i = little_endian.size(); i-- > 0;)
+    number = number << 8U | static_cast<std::uint8_t>(little_endian[i]);
+  return number;
 }
 
 }  // namespace
 
-GzipReader::GzipReader(ByteSource source) : source_(std::move(source)) {
-  constexpr int kOnlyGzip = 16;
-  const int status = inflateInit2(&stream_, MAX_WBITS + kOnlyGzip);
-  SKIFF_ENSURE(status == Z_OK, "failed to initialize zlib");
-}
-
-GzipReader::~GzipReader() { inflateEnd(&stream_); }
-
 Result<std::span<const char>> GzipReader::read() {
   for (;;) {
-    if (stream_.avail_in == 0) {
-      SKIFF_TRY(const auto input, source_());
-      if (input.empty() && in_member_) return gzip_error("unexpected end");
-      if (input.empty()) return input;
-      stream_.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(input.data()));  // NOLINT
-      stream_.avail_in = static_cast<uInt>(input.size());
+    if (!in_member_) {
+      SKIFF_TRY(const bool has_member, has_input());
+      if (!has_member) return input_;
+      SKIFF_CHECK(read_header());
+      inflater_->start();
+      crc_ = size_ = 0;
+      in_member_ = true;
     }
     SKIFF_TRY(const std::size_t size, inflate_some());
     if (size != 0) return std::span<const char>(buffer_.data(), size);
   }
 }
 
-Result<std::size_t> GzipReader::inflate_some() {
-  if (!std::exchange(in_member_, true)) {
-    inflateReset(&stream_);
-    inflateGetHeader(&stream_, &header_);
-    crc_ = 0;
+// False only at the end of the source.
+Result<bool> GzipReader::has_input() {
+  if (input_.empty()) {
+    SKIFF_TRY(input_, source_());
   }
-  // zlib checks the header. libdeflate computes the content's checksum several times as fast.
-  const bool in_header = header_.done == 0;
-  inflateValidate(&stream_, in_header ? 1 : 0);
-  stream_.next_out = reinterpret_cast<Bytef*>(buffer_.data());
-  stream_.avail_out = static_cast<uInt>(buffer_.size());
-  const Bytef* const start = stream_.next_in;
-  const int status = inflate(&stream_, in_header ? Z_BLOCK : Z_NO_FLUSH);
-  if (status != Z_OK && status != Z_STREAM_END) {
-    return gzip_error(stream_.msg != nullptr ? stream_.msg : "corrupt data");
-  }
-  const auto taken = static_cast<std::size_t>(stream_.next_in - start);
-  last_input_.append(start + (taken - std::min(taken, kGzipTrailerBytes)), start + taken);
-  last_input_.erase(0, last_input_.size() - std::min(last_input_.size(), kGzipTrailerBytes));
-  const std::size_t size = buffer_.size() - stream_.avail_out;
-  crc_ = libdeflate_crc32(crc_, buffer_.data(), size);
-  if (status == Z_STREAM_END) {
-    in_member_ = false;
-    SKIFF_CHECK(check_trailer());
-  }
-  return size;
+  return !input_.empty();
 }
 
-// It has the checksum and the size, in little-endian order.
-Result<void> GzipReader::check_trailer() const {
-  const std::uint64_t fields = crc_ | std::uint64_t{stream_.total_out} << 32U;
-  std::string expected;
-  for (unsigned shift = 0; shift < 64; shift += 8) expected += static_cast<char>(fields >> shift);
-  if (last_input_ != expected) return gzip_error("invalid checksum");
+Result<std::string> GzipReader::take(std::size_t count) {
+  std::string out;
+  while (out.size() < count) {
+    SKIFF_TRY(const bool has_more, has_input());
+    if (!has_more) return gzip_error("unexpected end");
+    const std::size_t size = std::min(count - out.size(), input_.size());
+    out.append(input_.data(), size);
+    input_ = input_.subspan(size);
+  }
+  return out;
+}
+
+// With its final zero.
+Result<std::string> GzipReader::take_string() {
+  constexpr std::size_t kMaxBytes = 512;  // as in Go
+  for (std::string out; out.size() < kMaxBytes;) {
+    SKIFF_TRY(const std::string byte, take(1));
+    out += byte;
+    if (out.back() == '\0') return out;
+  }
+  return gzip_error("invalid header");
+}
+
+// Go ignores the reserved flags.
+Result<void> GzipReader::read_header() {
+  constexpr unsigned kHasChecksum = 2, kHasExtra = 4, kHasName = 8, kHasComment = 16;
+  SKIFF_TRY(std::string header, take(kGzipHeaderBytes));
+  if (!header.starts_with(kGzipMagic)) return gzip_error("invalid header");
+  const auto flags = static_cast<std::uint8_t>(header[kGzipMagic.size()]);
+  if ((flags & kHasExtra) != 0) {
+    SKIFF_TRY(const std::string size, take(2));
+    SKIFF_TRY(const std::string extra, take(static_cast<std::size_t>(gzip_number(size))));
+    header += size + extra;
+  }
+  for (const unsigned flag : {kHasName, kHasComment}) {
+    if ((flags & flag) == 0) continue;
+    SKIFF_TRY(const std::string text, take_string());
+    header += text;
+  }
+  if ((flags & kHasChecksum) == 0) return {};
+  SKIFF_TRY(const std::string checksum, take(2));
+  if (gzip_number(checksum) != (libdeflate_crc32(0, header.data(), header.size()) & 0xffffU))
+    return gzip_error("invalid checksum of the header");
   return {};
+}
+
+Result<std::size_t> GzipReader::inflate_some() {
+  // The inflater may still have output when the source has ended.
+  SKIFF_CHECK(has_input());
+  SKIFF_TRY(const Inflater::Step step, inflater_->inflate(input_, buffer_));
+  input_ = input_.subspan(step.consumed);
+  crc_ = libdeflate_crc32(crc_, buffer_.data(), step.produced);
+  size_ += static_cast<std::uint32_t>(step.produced);
+  if (step.has_ended) {
+    in_member_ = false;
+    SKIFF_TRY(const std::string rest, take(kGzipTrailerBytes - step.excess.size()));
+    if (gzip_number(step.excess + rest) != (crc_ | std::uint64_t{size_} << 32U))
+      return gzip_error("invalid checksum");
+  } else if (step.consumed == 0 && step.produced == 0) {
+    return gzip_error("unexpected end");
+  }
+  return step.produced;
 }
 
 }  // namespace skiff::runtime

@@ -2,12 +2,13 @@
 // nor what follows the last member.
 #pragma once
 
-#include <zlib.h>
-
+#include <cstdint>
+#include <memory>
 #include <span>
 #include <string>
 #include <vector>
 
+#include "image/inflater.hpp"
 #include "image/layer.hpp"
 
 namespace skiff::runtime {
@@ -16,24 +17,24 @@ inline constexpr std::string_view kGzipMagic = "\x1f\x8b\x08";
 
 class GzipReader {
  public:
-  explicit GzipReader(ByteSource source);
-  GzipReader(const GzipReader&) = delete;
-  GzipReader& operator=(const GzipReader&) = delete;
-  ~GzipReader();
+  explicit GzipReader(ByteSource source, std::unique_ptr<Inflater> inflater = make_inflater())
+      : source_(std::move(source)), inflater_(std::move(inflater)) {}
 
   // A ByteSource for the content of all members. Fails with invalid, or as `source` does. Blocks.
   Result<std::span<const char>> read();
 
  private:
+  Result<bool> has_input();
+  Result<std::string> take(std::size_t count);
+  Result<std::string> take_string();
+  Result<void> read_header();
   Result<std::size_t> inflate_some();
-  Result<void> check_trailer() const;
 
   ByteSource source_;
-  z_stream stream_{};
-  gz_header header_{};
+  std::unique_ptr<Inflater> inflater_;
+  std::span<const char> input_;
   bool in_member_ = false;
-  std::uint32_t crc_ = 0;  // of the member's content so far
-  std::string last_input_;
+  std::uint32_t crc_ = 0, size_ = 0;  // of the member's content so far
   std::vector<char> buffer_ = std::vector<char>(256U << 10U);
 };
 
