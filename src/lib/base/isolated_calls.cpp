@@ -8,6 +8,7 @@
 #include <optional>
 #include <thread>
 
+#include "skiff/lib/base/heap.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
 #include "stack_dump.hpp"
 
@@ -70,6 +71,7 @@ struct IsolatedCalls::State : std::enable_shared_from_this<State> {
   Result<void> start(const std::string& key, Work work) {
     auto body = [loop = loop, owner = weak_from_this(), key, work = std::move(work)] {
       use_signal_stack();
+      register_thread_arena();
       std::shared_ptr<const std::any> value;
       std::exception_ptr error;
       try {

@@ -4,6 +4,8 @@
 #include <malloc.h>
 #include <sys/resource.h>
 
+#include <array>
+#include <cstdint>
 #include <cstdio>
 #include <cstdlib>
 #include <string>
@@ -57,6 +59,8 @@ struct ArenaBlock {
   static constexpr std::size_t kBytes = 2048;  // too large for a thread's cache of foreign blocks
   static inline ThreadMutex mutex;             // NOLINT
   static inline ArenaBlock* first SKIFF_GUARDED_BY(mutex) = nullptr;  // NOLINT
+  // An arena outlives its threads, so each keeps the block of the last one that has ended.
+  static inline std::array<void*, 64> of_ended_threads SKIFF_GUARDED_BY(mutex){};  // NOLINT
 
   ArenaBlock() {
     const ThreadLock lock(mutex);
@@ -67,10 +71,13 @@ struct ArenaBlock {
     ArenaBlock** link = &first;
     while (*link != this) link = &(*link)->next;
     *link = next;
-    std::free(memory);
+    const std::uintptr_t arena = reinterpret_cast<std::uintptr_t>(memory) / (64U << 20U);
+    std::free(std::exchange(of_ended_threads[arena % of_ended_threads.size()], memory));
   }
-  void resize(std::size_t bytes) SKIFF_REQUIRES(mutex) {
-    if (void* moved = std::realloc(memory, bytes)) memory = moved;
+  static void trim_arena_of(void*& block) {
+    for (const std::size_t bytes : {std::size_t{96} << 10U, kBytes}) {
+      if (void* moved = std::realloc(block, bytes)) block = moved;
+    }
   }
 
   void* memory = std::malloc(kBytes);
@@ -89,9 +96,11 @@ void release_free_memory() {
     ::mallopt(M_MMAP_THRESHOLD, 32 << 20);
     ::mallopt(M_TRIM_THRESHOLD, 0);
     ::mallopt(M_TOP_PAD, 0);
-    for (ArenaBlock* block = ArenaBlock::first; block != nullptr; block = block->next) {
-      block->resize(96U << 10U);
-      block->resize(ArenaBlock::kBytes);
+    for (ArenaBlock* block = ArenaBlock::first; block != nullptr; block = block->next)
+      ArenaBlock::trim_arena_of(block->memory);
+    for (void*& block : ArenaBlock::of_ended_threads) {
+      if (block != nullptr) ArenaBlock::trim_arena_of(block);
+      std::free(std::exchange(block, nullptr));
     }
     ::mallopt(M_TOP_PAD, 128 << 10);
     ::mallopt(M_TRIM_THRESHOLD, 64 << 20);

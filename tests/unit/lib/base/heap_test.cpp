@@ -11,26 +11,32 @@ namespace skiff::heap_test {
 
 // Sanitizers replace malloc.
 #if defined(__LP64__) && !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
-TEST_CASE("memory that an idle thread has freed is released") {
+// Returns an address in the middle of the block.
+std::uintptr_t use_large_block() {
+  std::vector<char> block(8U << 20U);
+  volatile char& byte = block[block.size() / 2];
+  byte = 1;
+  return reinterpret_cast<std::uintptr_t>(&byte);
+}
+
+bool is_resident(std::uintptr_t address) {
+  const auto size = static_cast<std::uintptr_t>(::sysconf(_SC_PAGESIZE));
+  unsigned char resident = 0;
+  return ::mincore(reinterpret_cast<void*>(address / size * size), 1, &resident) == 0 &&
+         (resident & 1U) != 0;
+}
+
+TEST_CASE("memory that a thread has freed is released") {
   release_free_memory();  // from now on, large blocks come from the arenas
   std::promise<std::uintptr_t> freed;
   auto address = freed.get_future();
   BlockingPool thread(1);
-  thread.post([&] {
-    std::uintptr_t middle = 0;
-    {
-      std::vector<char> block(8U << 20U);
-      volatile char& byte = block[block.size() / 2];
-      byte = 1;
-      middle = reinterpret_cast<std::uintptr_t>(&byte);
-    }
-    freed.set_value(middle);
-  });
-  const auto size = static_cast<std::uintptr_t>(::sysconf(_SC_PAGESIZE));
-  auto* page = reinterpret_cast<void*>(address.get() / size * size);
+  thread.post([&] { freed.set_value(use_large_block()); });
+  address.wait();
+  SECTION("while it is idle") {}
+  SECTION("after it has ended") { thread.join(); }
   release_free_memory();
-  unsigned char resident = 0;
-  CHECK((::mincore(page, 1, &resident) != 0 || (resident & 1U) == 0));
+  CHECK(!is_resident(address.get()));
 }
 #endif
 
