@@ -13,6 +13,8 @@ namespace skiff::daemon {
 
 Task<void> trim_memory(Clock* clock) {
   constexpr Duration kPeriod = 5s;
+  // By then, SQLite has freed its cache, and the store has paged out what the work left unused.
+  constexpr Duration kAfterWork = 25s;
   const auto cpu_time = [] {
     rusage usage{};
     ::getrusage(RUSAGE_SELF, &usage);
@@ -20,14 +22,16 @@ Task<void> trim_memory(Clock* clock) {
            std::chrono::microseconds(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
   };
   co_await clock->sleep_for(kPeriod);
-  for (bool work_ended = true, was_busy = false;;) {
+  for (bool work_ended = true, follows_work = false, was_busy = false;;) {
     const TimePoint began = clock->now();
     release_free_memory();
     // Trimming takes longer on a large heap, so the pauses grow with it.
     const Duration took = clock->now() - began;
+    if (work_ended || follows_work) sys::drop_program_pages();
+    follows_work = std::exchange(work_ended, false);
     const TimePoint earliest = began + 200 * took;
-    const TimePoint latest = began + std::clamp<Duration>(2000 * took, 1min, 15min);
-    if (std::exchange(work_ended, false)) sys::drop_program_pages();
+    const TimePoint latest =
+        began + std::clamp<Duration>(2000 * took, follows_work ? kAfterWork : 1min, 15min);
     while (!work_ended && clock->now() < latest) {
       const auto before = cpu_time();
       co_await clock->sleep_for(kPeriod);
