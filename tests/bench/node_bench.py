@@ -76,9 +76,9 @@ def cost(row, operations, unit="ms"):
     report(f"{row}: CPU, {unit}", (cpu_seconds() - before) * 1000 / operations)
 
 
-def memory_mb():
+def memory_mb(field="Pss"):
     usage = "".join(text_of(path / "smaps_rollup") for path, name, _ in processes() if name != "httpd")
-    return sum(map(int, re.findall(r"^Pss: +(\d+)", usage, re.M))) / 1024
+    return sum(map(int, re.findall(rf"^{field}: +(\d+)", usage, re.M))) / 1024
 
 
 def written_mb():
@@ -93,6 +93,7 @@ def observe(state, delay=15, seconds=30):
     time.sleep(seconds)
     report(f"{state}: CPU, % of a core", (cpu_seconds() - cpu) * 100 / seconds)
     report(f"{state}: memory, MB", memory_mb())
+    report(f"{state}: of that, pages of programs, MB", memory_mb("Pss_File"))
     report(f"{state}: writes, MB/h", (written_mb() - written) * 3600 / seconds)
 
 
@@ -291,6 +292,25 @@ def objects():
     load.large_custom_resources()
 
 
+def emptied():
+    """The store keeps old versions for five minutes, and components remember their Events for ten."""
+    time.sleep(35)
+    report("Before the load: anonymous memory, MB", memory_mb("Pss_Anon"))
+    api.apply(*OPERATOR.crds)
+    for i in range(200):
+        api.create(workloads.resource("Secret", f"s{i}", stringData={"release": os.urandom(20_000).hex()}))
+    for i in range(3):
+        deploy(f"load-{i}", 35)
+    report("Under the load: anonymous memory, MB", memory_mb("Pss_Anon"))
+    delete_all()
+    for kind in "secret", "event":
+        api.expect(200, "DELETE", api.path(kind))
+    for crd in OPERATOR.crds:
+        api.expect(200, "DELETE", f"{api.path('crd')}/{crd['metadata']['name']}")
+    time.sleep(13 * 60)
+    report("13 minutes after its deletion: anonymous memory, MB", memory_mb("Pss_Anon"))
+
+
 def broken():
     for name in BROKEN:
         api.create(*workloads.BROKEN[name](name))
@@ -301,7 +321,7 @@ def broken():
     observe("Six broken pods and a CronJob", 330, 600)
 
 
-ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, pull, objects, broken)}
+ROWS = {row.__name__: row for row in (idle, one, many, probes, streams, pull, objects, emptied, broken)}
 
 
 def measure():
@@ -322,8 +342,8 @@ def run_side(side, rows, turns, other_end, file):
 
 
 def run(sides):
-    """The objects and the pull get clusters of their own, so that they and the pods do not count in each other's memory."""
-    figures, apart = {side: {} for side in sides}, ("pull", "objects")
+    """The objects, the pull and the emptied cluster run apart, so that they and the pods do not count in each other's memory."""
+    figures, apart = {side: {} for side in sides}, ("pull", "objects", "emptied")
     for rows in filter(None, (set(args.rows) - set(apart), *(set(args.rows) & {row} for row in apart))):
         with tempfile.TemporaryDirectory() as directory:
             ends, fork = socket.socketpair(), multiprocessing.get_context("fork")
@@ -346,7 +366,10 @@ def run(sides):
 
 parser = argparse.ArgumentParser(prog="./dev bench node", description=__doc__)
 parser.add_argument(
-    "rows", nargs="*", default=list(ROWS)[:-1], help=f"{', '.join(ROWS)} (default: all but the last, of 16 minutes)"
+    "rows",
+    nargs="*",
+    default=list(ROWS)[:-2],
+    help=f"{', '.join(ROWS)} (default: all but the last two, of 15 minutes each)",
 )
 parser.add_argument("--upstream", default=os.environ.get("SKIFF_UPSTREAM"), help=f"DIR/bin after `{INSTALL}`")
 parser.add_argument("--skiff-only", action="store_true", help="do not run upstream")
