@@ -82,6 +82,7 @@ target_link_libraries(skiff PRIVATE ${hot_libraries} skiff_commands ${SKIFF_FEAT
 skiff_use_pch(skiff)
 if(SKIFF_STATIC)
   include(cmake/shim.cmake)
+  include(cmake/function_order.cmake)
   target_sources(skiff PRIVATE cmake/no_host_libraries.c)
   set_source_files_properties(cmake/no_host_libraries.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
   target_link_options(skiff PRIVATE -Wl,--wrap=dlopen,--wrap=__libc_dlopen_mode)

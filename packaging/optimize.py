@@ -31,8 +31,6 @@ RECORDINGS = BUILD / OUTPUT / "recordings"
 GENERATE = [f"-fprofile-generate={RECORDINGS}", "-fprofile-update=atomic"]
 # The warning is about a function that has changed since the profile was recorded.
 USE = [f"-fprofile-use={MERGED}", "-Werror=backend-plugin", "-flto=thin"]
-# Inlining by the profile makes the binary larger than its limit (e2e.package) without these.
-LINK = ["-fuse-ld=lld", "-Wl,--icf=safe,-z,pack-relative-relocs"]
 
 
 def run(*command, **options):
@@ -66,7 +64,7 @@ def build(options):
     thresholds = {
         f"-Wl,{option}" for command in commands.values() for option in command if option.startswith("-mllvm=")
     }
-    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *LINK, *sorted(thresholds))
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *sorted(thresholds))
 
 
 def run_workloads():
