@@ -293,7 +293,7 @@ def objects():
 
 
 def emptied():
-    """The store keeps old versions for five minutes, and components remember their Events for ten."""
+    """The store keeps old versions for five minutes, and the heap is trimmed within one more."""
     time.sleep(35)
     report("Before the load: anonymous memory, MB", memory_mb("Pss_Anon"))
     api.apply(*OPERATOR.crds)
@@ -307,8 +307,8 @@ def emptied():
         api.expect(200, "DELETE", api.path(kind))
     for crd in OPERATOR.crds:
         api.expect(200, "DELETE", f"{api.path('crd')}/{crd['metadata']['name']}")
-    time.sleep(13 * 60)
-    report("13 minutes after its deletion: anonymous memory, MB", memory_mb("Pss_Anon"))
+    time.sleep(7 * 60)
+    report("7 minutes after its deletion: anonymous memory, MB", memory_mb("Pss_Anon"))
 
 
 def broken():
@@ -369,7 +369,7 @@ parser.add_argument(
     "rows",
     nargs="*",
     default=list(ROWS)[:-2],
-    help=f"{', '.join(ROWS)} (default: all but the last two, of 15 minutes each)",
+    help=f"{', '.join(ROWS)} (default: all but the last two, of 8 and 16 minutes)",
 )
 parser.add_argument("--upstream", default=os.environ.get("SKIFF_UPSTREAM"), help=f"DIR/bin after `{INSTALL}`")
 parser.add_argument("--skiff-only", action="store_true", help="do not run upstream")

@@ -30,6 +30,6 @@ def test_the_list_is_not_stale(listed: list[str], addresses: dict[str, int]) -> 
 
 
 def test_the_linker_follows_the_list(listed: list[str], addresses: dict[str, int]) -> None:
-    """Without the order, the first thousand functions are spread over five times as many blocks."""
+    """Without the order, the first thousand functions are spread over about 150 blocks of 64 KiB."""
     blocks = {addresses[name] >> 16 for name in listed[:1000] if name in addresses}
     assert 0 < len(blocks) <= 40
