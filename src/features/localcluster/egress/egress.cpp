@@ -7,6 +7,7 @@
 #include "network/cluster_network.hpp"
 #include "ports/owner_ports.hpp"
 #include "skiff/features/localcluster/kind_registry.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/linux/system.hpp"
 
 namespace skiff::localcluster {
@@ -37,6 +38,16 @@ bool is_container_address(const Executor& executor, const tcp::endpoint& to) {
   boost::system::error_code ec;
   probe.connect(udp::endpoint(to.address(), to.port()), ec);
   return ec || probe.local_endpoint(ec).address() == to.address();
+}
+
+// Unlike Lease::revoked(), it returns when it is cancelled. That happens for every connection, and
+// an exception is expensive.
+Task<void> wait_until_revoked(Executor executor, Shares::Lease* lease) {
+  asio::steady_timer never(executor, asio::steady_timer::time_point::max());
+  lease->on_revoked([&never] { never.cancel(); });
+  const ScopeExit forget([lease] { lease->on_revoked(nullptr); });
+  boost::system::error_code ignored;
+  if (*lease) co_await never.async_wait(error_into(ignored));
 }
 
 }  // namespace
@@ -87,7 +98,8 @@ Task<void> EgressProxy::receive_syns() {
 
 Task<void> EgressProxy::complete_handshake(SynGate::Syn syn, Shares::Lease lease) {
   const Flow flow(syn.from, syn.to);
-  auto outside = co_await race_for(connect_outside(syn.to), lease.revoked());
+  auto outside =
+      co_await race_for(connect_outside(syn.to), wait_until_revoked(env_.executor, &lease));
   if (!lease || !outside || !*outside) {
     handshakes_.erase(flow);
     if (lease) gate_.refuse(syn);
