@@ -92,6 +92,7 @@ class RequestMessage final : public BeastParser<true> {
     request.method_name = std_view(method);
     request.target = std_view(target);
     request.version = version == 10 ? Version::http1_0 : Version::http1_1;
+    request.headers.reserve(8);
   }
 
   void on_field_impl(beast::field /*field*/, string_view name, string_view value,
@@ -133,7 +134,8 @@ class RequestMessage final : public BeastParser<true> {
   }
 
   void check_host(ErrorCode& ec) {
-    const std::size_t hosts = request.headers.all("Host").size();
+    const auto hosts = std::ranges::count_if(
+        request.headers, [](const Headers::Field& field) { return iequals(field.name, "Host"); });
     if (hosts > 1 || (hosts == 0 && request.version == Version::http1_1)) {
       reject(400, "the request must have one Host header", ec);
     }

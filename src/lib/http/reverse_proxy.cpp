@@ -26,15 +26,22 @@ constexpr std::string_view kNeverForwarded[] = {"connection",
 }  // namespace
 
 Headers end_to_end_headers(const Headers& headers) {
+  const auto is_never_forwarded = [](std::string_view name) {
+    return std::ranges::any_of(
+        kNeverForwarded, [&](std::string_view other) { return same_header_name(other, name); });
+  };
   std::set<std::string> named;
-  for (std::string_view list : headers.all("Connection")) {
-    while (!list.empty()) named.insert(lower(trim(next_token(list, ','))));
+  for (const Headers::Field& field : headers) {
+    if (!iequals(field.name, "Connection")) continue;
+    for (std::string_view list = field.value; !list.empty();) {
+      const std::string_view name = trim(next_token(list, ','));
+      if (!is_never_forwarded(name)) named.insert(lower(name));
+    }
   }
   Headers out;
   out.reserve(headers.size() + 8);  // callers add X-Forwarded-* headers
   for (const Headers::Field& field : headers) {
-    const auto is_field = [&](std::string_view name) { return same_header_name(name, field.name); };
-    if (std::ranges::any_of(kNeverForwarded, is_field)) continue;
+    if (is_never_forwarded(field.name)) continue;
     if (!named.empty() && named.contains(lower(field.name))) continue;
     out.add(field.name, field.value);
   }

@@ -2,9 +2,11 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <linux/sockios.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -13,6 +15,7 @@
 
 #include "skiff/lib/base/c_string.hpp"
 #include "skiff/lib/base/ip_address.hpp"
+#include "skiff/lib/base/send_buffer.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/error_reasons.hpp"
 
@@ -112,6 +115,14 @@ int accept_one(int listener) noexcept {
   // Otherwise the kernel queues megabytes for each client that does not read.
   set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kMaxUnsentBytes);
   return fd;
+}
+
+std::size_t send_room(int fd) noexcept {
+  int unsent = 0;
+  if (::ioctl(fd, SIOCOUTQNSD, &unsent) != 0 || unsent >= kMaxUnsentBytes) return 0;
+  constexpr std::size_t kFramingShare = 64;  // for the headers of TLS records, frames and chunks
+  const auto room = static_cast<std::size_t>(kMaxUnsentBytes - unsent);
+  return std::min(room - room / kFramingShare, send_buffer_room(fd));
 }
 
 ConnectionInfo addresses_of(int fd) {

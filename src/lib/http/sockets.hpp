@@ -25,6 +25,9 @@ Result<Listener> adopt_listener(int fd);
 // The next waiting connection; -1 and errno when there is none or on an error.
 int accept_one(int listener) noexcept;
 
+// Estimates how many bytes a socket from accept_one() takes without blocking.
+std::size_t send_room(int fd) noexcept;
+
 ConnectionInfo addresses_of(int fd);
 
 using Endpoint = asio::ip::tcp::endpoint;

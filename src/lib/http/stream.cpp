@@ -11,6 +11,7 @@
 #include <boost/system/system_error.hpp>
 #include <cerrno>
 
+#include "skiff/lib/base/unique_fd.hpp"
 #include "skiff/lib/http/error_reasons.hpp"
 #include "tls_verify.hpp"
 
@@ -179,6 +180,12 @@ void Stream::interrupt() {
   ++interrupts_;
   boost::system::error_code ignored;
   socket_.cancel(ignored);
+}
+
+void Stream::forget_writable() {
+  UniqueFd fd(socket_.release());
+  socket_.assign(fd.get());
+  fd.release();
 }
 
 Task<Result<void>> Stream::handshake() {

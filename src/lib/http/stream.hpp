@@ -17,9 +17,11 @@ namespace skiff::http {
 // Working memory shared by the streams of one server or client that run on the same thread. Its
 // contents are invalid after a suspension.
 struct Scratch {
-  std::vector<char> input;  // allocated by the first Stream
-  std::string plain;        // small pieces joined into one TLS record
-  std::string cipher;       // TLS records on their way to the socket
+  std::vector<char> input;        // allocated by the first Stream
+  std::vector<char> large_input;  // allocated by the first read that exceeds `input`
+  std::string frames;             // of HTTP/2; empty between writes
+  std::string plain;              // small pieces joined into one TLS record
+  std::string cipher;             // TLS records on their way to the socket
 };
 
 // Frees the string's buffer, which clear() and assigning an empty string both keep.
@@ -51,6 +53,11 @@ struct Outgoing {
   std::string_view segment_ahead(std::size_t ahead) const noexcept;  // ahead = 0: as front()
   std::size_t segments_left() const noexcept { return body.size() + 2 - index_; }
   void consume(std::size_t bytes) noexcept;
+  // Empties it, and frees its buffers.
+  void release() noexcept {
+    release_buffer(head);
+    *this = Outgoing();
+  }
 
  private:
   std::string_view segment(std::size_t index) const noexcept;
@@ -90,6 +97,9 @@ class Stream {
   Task<void> readable() { return wait(asio::posix::descriptor_base::wait_read); }
   Task<void> writable() { return wait(asio::posix::descriptor_base::wait_write); }
   void interrupt();
+  // Once writable() has been awaited, each readable() also wakes the loop for a writable socket.
+  // This ends that. No task may be waiting.
+  void forget_writable();
   // `observer` runs before each wait for the socket, and may close the stream.
   void before_wait(std::function<void()> observer) { before_wait_ = std::move(observer); }
   // Estimated bytes held by the server side of a TLS session, including unsent ciphertext.

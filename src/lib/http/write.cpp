@@ -18,19 +18,19 @@ bool is_framing(std::string_view name) noexcept {
 }
 
 // A line break in a value would allow header injection.
-void append_safely(std::string& out, std::string_view text) {
-  out += text;
-  const auto is_unsafe = [](char c) { return c == '\r' || c == '\n' || c == '\0'; };
-  std::replace_if(out.end() - std::ssize(text), out.end(), is_unsafe, ' ');
+void append_field(std::string& out, const Headers::Field& field) {
+  const auto safe = [](char c) { return c == '\r' || c == '\n' || c == '\0' ? ' ' : c; };
+  constexpr std::string_view kSeparator = ": ", kEnd = "\r\n";
+  const auto start = std::ssize(out);
+  out.append(field.name.size() + kSeparator.size() + field.value.size() + kEnd.size(), ' ');
+  auto at = std::ranges::transform(field.name, out.begin() + start, safe).out;
+  at = std::ranges::copy(kSeparator, at).out;
+  std::ranges::copy(kEnd, std::ranges::transform(field.value, at, safe).out);
 }
 
 void append_fields(std::string& out, const Headers& headers, const Framing& framing) {
   for (const Headers::Field& f : headers) {
-    if (is_framing(f.name)) continue;
-    append_safely(out, f.name);
-    out += ": ";
-    append_safely(out, f.value);
-    out += "\r\n";
+    if (!is_framing(f.name)) append_field(out, f);
   }
   if (framing.chunked) {
     out += "Transfer-Encoding: chunked\r\n";

@@ -1,6 +1,8 @@
 // The HTTP/1.1 client.
 #include "skiff/lib/http/client.hpp"
 
+#include <fmt/compile.h>
+
 #include <algorithm>
 #include <span>
 
@@ -29,7 +31,7 @@ bool expects_body(Method method) noexcept {
 }
 
 std::string origin_of(const Url& url) {
-  return (url.tls ? "https://" : "http://") + url.authority();
+  return fmt::format(FMT_COMPILE("{}://{}:{}"), url.tls ? "https" : "http", url.host, url.port);
 }
 
 // Whether `proxy` relays the bytes of a connection to `url`, instead of forwarding each request.
@@ -87,7 +89,10 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
     if (other && *other) co_return std::move(*other);
     if (rest.empty() || other) co_await stream->writable();
     const int number = connect_error(*fd);
-    if (number == 0) co_return std::move(stream);
+    if (number == 0) {
+      stream->forget_writable();
+      co_return std::move(stream);
+    }
     error = connect_failure(number, endpoints.front());
   }
   if (rest.empty() || other) co_return error;

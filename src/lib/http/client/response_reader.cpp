@@ -1,5 +1,7 @@
 #include "client/response_reader.hpp"
 
+#include <bit>
+
 #include "skiff/lib/http/error_reasons.hpp"
 #include "skiff/lib/http/tls_routing.hpp"
 #include "stream_bytes.hpp"
@@ -109,11 +111,11 @@ void ResponseReader::completed() {
 }
 
 // Must follow receive() without a suspension, because all streams share the scratch buffer.
-Result<void> ResponseReader::parse(IoResult read) {
+Result<void> ResponseReader::parse(IoResult read, std::span<const char> buffer) {
   ParseStatus status = ParseStatus::failed;
   if (read.status == IoStatus::ok) {
     has_received_ = true;
-    status = feed(std::string_view(pool_->scratch.input.data(), read.bytes));
+    status = feed(std::string_view(buffer.data(), read.bytes));
   } else if (read.status == IoStatus::closed && stream_->closed_cleanly()) {
     status = parser_->finish();
   }
@@ -140,17 +142,31 @@ Task<Result<void>> ResponseReader::exchange(Outgoing out) {
   co_return Result<void>{};
 }
 
-Task<Result<std::string>> ResponseReader::read() {
-  // After a read that has filled the buffer, more is nearly always there, and waiting for it costs
-  // system calls. Other connections still get a turn after this many reads.
-  constexpr std::size_t kReadsPerTurn = 8;
-  const std::span<char> buffer = pool_->scratch.input;
+// After a read that has filled the buffer, more is nearly always there, and waiting for it costs
+// system calls. Other connections still get their turn.
+bool ResponseReader::expects_more() const noexcept {
+  constexpr std::size_t kBytesPerTurn = 256 * 1024;
+  return run_bytes_ > 0 && run_bytes_ < kBytesPerTurn;
+}
+
+Task<Result<std::string>> ResponseReader::read_up_to(std::size_t limit) {
+  Scratch& scratch = pool_->scratch;
   while (parser_->body().empty() && !complete_) {
+    std::span<char> buffer = scratch.input;
+    if (limit > buffer.size()) {
+      if (limit > scratch.large_input.size())
+        scratch.large_input = std::vector<char>(std::bit_ceil(limit));
+      buffer = std::span(scratch.large_input).first(limit);
+    }
     IoResult read{IoStatus::would_block, 0};
-    if (full_reads_ % kReadsPerTurn != 0) read = stream_->read_now(buffer);
-    if (read.status == IoStatus::would_block) read = co_await receive();
-    full_reads_ = read.bytes == buffer.size() ? full_reads_ + 1 : 0;
-    SKIFF_CO_CHECK(parse(read));
+    if (expects_more()) read = stream_->read_now(buffer);
+    if (read.status == IoStatus::would_block) {
+      run_bytes_ = 0;
+      read = co_await receive();
+      buffer = scratch.input;
+    }
+    run_bytes_ = read.bytes >= scratch.input.size() ? run_bytes_ + read.bytes : 0;
+    SKIFF_CO_CHECK(parse(read, buffer));
   }
   co_return std::exchange(parser_->body(), std::string());
 }

@@ -62,7 +62,11 @@ class ResponseReader final : public RequestStream {
 
   int status() const noexcept override { return parser_->status(); }
   const Headers& headers() const noexcept override { return parser_->headers(); }
-  Task<Result<std::string>> read() override;
+  Task<Result<std::string>> read() override { return read_up_to(0); }
+  // Reads into a buffer of `limit` bytes if that exceeds the usual one, and expects_more().
+  Task<Result<std::string>> read_up_to(std::size_t limit);
+  // Whether the next read is tried without waiting.
+  bool expects_more() const noexcept;
   Task<Result<std::string>> read_all(std::size_t limit) override;
   std::unique_ptr<ByteStream> upgraded() override;
   Task<Result<void>> write(std::string part) override;
@@ -71,7 +75,8 @@ class ResponseReader final : public RequestStream {
 
  private:
   Task<IoResult> receive() { return stream_->read_some(pool_->scratch.input); }
-  Result<void> parse(IoResult read);
+  Result<void> parse(IoResult read) { return parse(read, pool_->scratch.input); }
+  Result<void> parse(IoResult read, std::span<const char> buffer);
   ParseStatus feed(std::string_view bytes);
   ParseStatus feed_once(std::string_view bytes);
   void completed();
@@ -87,7 +92,7 @@ class ResponseReader final : public RequestStream {
   bool chunked_ = false;  // the request's body
   bool sending_ = false;  // the request body is unfinished
   bool has_received_ = false;
-  std::size_t full_reads_ = 0;  // of the body, in a row
+  std::size_t run_bytes_ = 0;  // of the reads that filled their buffer, since the last wait
   bool complete_ = false;
 };
 

@@ -6,12 +6,14 @@
 #include <string>
 
 #include "parser.hpp"
+#include "response_sender.hpp"
 #include "server/connection.hpp"
+#include "sockets.hpp"
 #include "write.hpp"
 
 namespace skiff::http {
 
-class Http1 final : public Protocol, public Exchange, public BodyReader {
+class Http1 final : public Protocol, public Exchange, public BodyReader, public ResponseSender {
  public:
   explicit Http1(Connection& connection);
 
@@ -32,6 +34,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }
   Task<Result<std::string>> read_body() override;
+  std::size_t send_room() override { return http::send_room(stream_.native()); }
 
  private:
   friend class UpgradedStream;

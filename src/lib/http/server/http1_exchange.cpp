@@ -56,6 +56,7 @@ Task<Result<void>> Http1::send(Outgoing out) {
     }
     if (status == IoStatus::would_block && !expired_) {
       if (!no_write_timeout_) connection_.arm(core_.options.limits.write_stall);
+      if (out.done()) out.release();  // the stream has the rest, encrypted
       unsent.set(out.head.capacity() + connection_.memory.response_memory(out.body) + read_ahead_);
       co_await stream_.writable();
       if (!expired_) continue;

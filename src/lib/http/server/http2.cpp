@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "server/http2_exchange.hpp"
+#include "sockets.hpp"
 
 namespace skiff::http {
 namespace {
@@ -14,6 +15,7 @@ constexpr std::size_t kWriteBatchBytes =
 constexpr std::uint32_t kStreamWindow = 256 * 1024;  // flow control window for a request body
 constexpr std::int32_t kConnectionWindow = 1 << 20;  // the same for the connection
 constexpr std::size_t kMaxFrameBytes = 16 * 1024;    // the longest frame a client sends
+constexpr std::size_t kMaxGatheredBytes = 16 * 1024;  // one TLS record
 
 // Burst and sustained limits on stream resets (Rapid Reset, CVE-2023-44487). Exceeding them closes
 // the connection.
@@ -260,8 +262,7 @@ bool Http2::allow_overhead_frame() {
 
 // --- writing -------------------------------------------------------------------------------------
 
-std::string Http2::next_frames() {
-  std::string frames;
+void Http2::append_frames(std::string& frames) {
   in_nghttp2_ = true;
   while (frames.size() < kWriteBatchBytes) {
     const std::uint8_t* data = nullptr;
@@ -270,24 +271,27 @@ std::string Http2::next_frames() {
     frames.append(reinterpret_cast<const char*>(data), static_cast<std::size_t>(size));
   }
   in_nghttp2_ = false;
-  return frames;
 }
 
 IoStatus Http2::send_some() {
-  for (;;) {
-    const IoStatus status = connection_.stream.write_now(unsent_);
-    update_charge();
-    if (status != IoStatus::ok) return status;
-    release_buffer(unsent_.head);
-    unsent_ = Outgoing();
-    unsent_.head = next_frames();
-    if (unsent_.head.empty()) break;
+  IoStatus status = connection_.stream.write_now(unsent_);
+  for (bool more = true; more && status == IoStatus::ok;) {
+    unsent_.release();
+    Outgoing batch;
+    batch.head.swap(connection_.core.scratch.frames);
+    append_frames(batch.head);
+    more = !batch.head.empty();
+    if (more) status = connection_.stream.write_now(batch);
+    unsent_.head = batch.front();
+    batch.head.clear();
+    batch.head.swap(connection_.core.scratch.frames);
   }
   update_charge();
-  return IoStatus::ok;
+  return status;
 }
 
 void Http2::send() {
+  gathered_bytes_ = 0;
   update_charge();
   if (in_nghttp2_ || writing_ || dropped_) return;  // the active caller drains the output
   const IoStatus status = send_some();
@@ -311,6 +315,21 @@ Task<void> Http2::write_rest() {
   if (is_finished()) connection_.stream.interrupt();
 }
 
+Task<void> Http2::send_gathered() {
+  co_await yield();
+  gathering_ = false;
+  send();
+}
+
+std::size_t Http2::send_room(std::int32_t stream) {
+  const std::int32_t window =
+      std::min(nghttp2_session_get_stream_remote_window_size(session_, stream),
+               nghttp2_session_get_remote_window_size(session_));
+  if (writing_ || window <= 0) return 0;
+  const std::size_t room = http::send_room(connection_.stream.native());
+  return std::min(room, static_cast<std::size_t>(window)) / std::max<std::size_t>(handlers_, 1);
+}
+
 // --- closing -------------------------------------------------------------------------------------
 
 bool Http2::is_finished() const noexcept {
@@ -320,8 +339,14 @@ bool Http2::is_finished() const noexcept {
          nghttp2_session_want_write(session_) == 0;
 }
 
-void Http2::handler_returned() {
+void Http2::handler_returned(std::size_t response_bytes) {
   --handlers_;
+  // For small responses, the system call and the TLS record are much of the cost.
+  gathered_bytes_ += response_bytes;
+  if (handlers_ > 0 && gathered_bytes_ < kMaxGatheredBytes && !dropped_) {
+    if (!std::exchange(gathering_, true)) connection_.tasks.spawn("http writer", send_gathered());
+    return;
+  }
   send();
   if (is_finished()) connection_.stream.interrupt();
 }

@@ -35,6 +35,8 @@ class Http2 final : public Protocol {
   // Sends pending frames, as far as the socket and flow control allow.
   void send();
   bool blocked() const noexcept { return writing_; }  // the socket would block
+  // The stream's share of what the socket and flow control allow.
+  std::size_t send_room(std::int32_t stream);
   // Registers the exchange's new deadline.
   void watch_deadline(const Http2Exchange& exchange);
   // Pauses parsing at the next header field or piece of data, and calls exchange.authenticate().
@@ -43,7 +45,8 @@ class Http2 final : public Protocol {
     awaiting_authentication_.push_back(&exchange);
   }
   void handler_started() noexcept { ++handlers_; }
-  void handler_returned();
+  // Sends its response. A small one waits for the end of the turn if other handlers are running.
+  void handler_returned(std::size_t response_bytes);
   // An exchange's handler has returned and its stream is closed. Once for each.
   void exchange_ended();
   // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
@@ -61,8 +64,9 @@ class Http2 final : public Protocol {
     charge_.set(session_bytes_ + unsent_.head.capacity(), kSessionBaseBytes);
   }
   IoStatus send_some();
-  std::string next_frames();
+  void append_frames(std::string& frames);
   Task<void> write_rest();
+  Task<void> send_gathered();
   bool is_finished() const noexcept;
   void begin_exchange(std::int32_t stream);
   void remove_closed();
@@ -78,12 +82,14 @@ class Http2 final : public Protocol {
   std::vector<Http2Exchange*> awaiting_authentication_;
   Outgoing unsent_;
   Signal progress_;
-  std::size_t open_ = 0;        // exchanges that have not ended
-  std::size_t handlers_ = 0;    // running handlers
-  double overhead_frames_ = 0;  // see allow_overhead_frame
+  std::size_t open_ = 0;            // exchanges that have not ended
+  std::size_t handlers_ = 0;        // running handlers
+  std::size_t gathered_bytes_ = 0;  // of the responses that wait for send_gathered()
+  double overhead_frames_ = 0;      // see allow_overhead_frame
   TimePoint overhead_frames_at_{};
   bool in_nghttp2_ = false;  // inside nghttp2, which must not be re-entered to send
   bool writing_ = false;     // write_rest() runs
+  bool gathering_ = false;   // send_gathered() runs
   bool dropped_ = false;
   bool canceled_ = false;
 };

@@ -192,8 +192,9 @@ Task<void> Http2Exchange::run() {
       should_compress(response_)) {
     co_await compress(http2_.connection().core.env.blocking, &response_);
   }
+  const std::size_t response_bytes = total_size(response_.body);
   finish();
-  http2_.handler_returned();
+  http2_.handler_returned(response_bytes);
 }
 
 void Http2Exchange::finish() {

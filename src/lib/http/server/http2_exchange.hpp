@@ -5,12 +5,16 @@
 #include <memory>
 #include <span>
 
+#include "response_sender.hpp"
 #include "server/http2.hpp"
 #include "server/http2_messages.hpp"
 
 namespace skiff::http {
 
-class Http2Exchange final : public Exchange, public BodyReader, public Http2Stream {
+class Http2Exchange final : public Exchange,
+                            public BodyReader,
+                            public Http2Stream,
+                            public ResponseSender {
  public:
   Http2Exchange(Http2& http2, std::int32_t stream);
 
@@ -31,6 +35,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
     if (mode_ == ResponseMode::streamed) response_.headers = std::move(trailers);
   }
   Task<void> abandoned() override;
+  std::size_t send_room() override { return http2_.send_room(stream_); }
 
   // --- For the connection
 

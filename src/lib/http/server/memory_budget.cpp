@@ -183,7 +183,10 @@ void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
   };
   track(holding_since_, kLargeBytes);
   track(retaining_since_, kMinRetainingBytes);
-  if (after.total() > before.total() && budget.charged(budget.open_) > budget.limit()) {
+  if (after.total() <= before.total()) return;
+  const std::size_t limit = budget.limit();
+  // The total is at least what is charged, and known without reading the clock.
+  if (budget.open_.total() > limit && budget.charged(budget.open_) > limit) {
     budget.enforce(clock_.now());
   }
 }
