@@ -1,5 +1,6 @@
 #include "proxy/access_log.hpp"
 
+#include <fmt/compile.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,12 +13,12 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kBatchBytes = 16 * 1024;
+constexpr std::size_t kBatchBytes = 64 * 1024;
 constexpr std::size_t kMaxQueuedBytes = 4U << 20U;
 constexpr Duration kMaxDelay = 500ms;
 constexpr std::size_t kMaxLoggedFieldBytes = 2048;
 
-std::string or_dash(std::string text) { return text.empty() ? "-" : std::move(text); }
+std::string_view or_dash(std::string_view text) { return text.empty() ? "-" : text; }
 
 }  // namespace
 
@@ -73,14 +74,23 @@ void AccessLog::write_to(int fd, BlockingPool& writer) {
 void AccessLog::add(const AccessLogEntry& entry) {
   static constexpr std::string_view kVersions[] = {"1.0", "1.1", "2.0"};
   if (!file_) return;
-  const double seconds =
-      std::chrono::duration<double>(env_.clock->now() - entry.started_at).count();
-  lines_ += fmt::format(
-      "{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n", or_dash(entry.peer),
-      format_time(env_.clock->wall()), escape_for_log(entry.method), escape_for_log(entry.target),
+  const auto millis =
+      std::chrono::round<std::chrono::milliseconds>(env_.clock->now() - entry.started_at).count();
+  if (const auto now = std::chrono::floor<std::chrono::seconds>(env_.clock->wall());
+      now != stamp_second_ || stamp_.empty()) {
+    stamp_second_ = now;
+    stamp_ = format_time(now);
+  }
+  fmt::memory_buffer line;
+  fmt::format_to(
+      fmt::appender(line),
+      FMT_COMPILE("{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {}.{:03} {} {} {}\n"),
+      or_dash(entry.peer), stamp_, escape_for_log(entry.method), escape_for_log(entry.target),
       kVersions[static_cast<std::size_t>(entry.version)], entry.status, entry.bytes,
-      or_dash(escape_for_log(entry.referrer)), or_dash(escape_for_log(entry.agent)), seconds,
-      or_dash(escape_for_log(entry.host)), or_dash(entry.route), or_dash(entry.endpoint));
+      or_dash(escape_for_log(entry.referrer)), or_dash(escape_for_log(entry.agent)), millis / 1000,
+      millis % 1000, or_dash(escape_for_log(entry.host)), or_dash(entry.route),
+      or_dash(entry.endpoint));
+  lines_.append(line.data(), line.size());
   if (lines_.size() >= kBatchBytes) {
     flush();
   } else {

@@ -44,6 +44,8 @@ class AccessLog {
   BlockingPool* writer_ = nullptr;
   std::shared_ptr<File> file_;  // null until the first write_to()
   std::string lines_;
+  WallTime stamp_second_{};
+  std::string stamp_;  // that time as text
   Signal has_lines_;
 };
 

@@ -10,6 +10,7 @@
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/http/body_guard.hpp"
+#include "skiff/lib/http/read_for.hpp"
 #include "skiff/lib/http/websocket.hpp"
 
 namespace skiff::ingress {
@@ -447,11 +448,14 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   Result<void> written = co_await state->exchange->start(std::move(response));
   const http::AbortIfCanceled guard(*state->exchange);
   while (written) {
-    auto chunk = co_await within_seconds(*env_.clock, read_timeout, reply->read());
+    auto chunk =
+        co_await within_seconds(*env_.clock, read_timeout, http::read_for(reply, state->exchange));
     if (!chunk) state->exchange->abort();
     if (!chunk || chunk->empty()) co_return;
     state->log_entry.bytes += chunk->size();
-    written = co_await state->exchange->write({std::move(*chunk)});
+    http::Buffers part;  // an initializer list would keep the bytes while the write is blocked
+    part.emplace_back(std::move(*chunk));
+    written = co_await state->exchange->write(std::move(part));
   }
 }
 

@@ -96,7 +96,8 @@ std::string_view query_of(std::string_view target) {
 // route the path belongs to, because backends distinguish "a%2Fb" from "a/b" and verify signatures.
 std::string matched_path(const http::Request& request, const Route& route) {
   const std::string matched = normalize_path(request.path);
-  const std::string raw = normalize_path(request.target.substr(0, request.target.find('?')));
+  std::string raw = normalize_path(request.target.substr(0, request.target.find('?')));
+  if (raw == matched && !raw.contains('%') && !raw.contains('#')) return raw;
   const auto decoded = http::percent_decode(raw);
   const auto head = http::percent_decode(raw.substr(0, lower(raw).find("%2f")));
   if (decoded && head && normalize_path(*decoded) == matched &&
