@@ -101,7 +101,7 @@ def start(scratch):
     disk = scratch / "disk"
     disk.mkdir()
     options = "lazy_itable_init=0,lazy_journal_init=0"  # which would write in the background
-    subprocess.run(["mkfs.ext4", "-q", "-E", options, scratch / "ext4", "2G"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["mkfs.ext4", "-q", "-E", options, scratch / "ext4", "4G"], check=True, stdout=subprocess.DEVNULL)
     subprocess.run(["mount", "-o", "loop", scratch / "ext4", disk], check=True)
     set_up_namespaces(disk)
     container_view.write_images(disk)
