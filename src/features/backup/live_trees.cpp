@@ -1,8 +1,6 @@
 #include "live_trees.hpp"
 
 #include <fcntl.h>
-#include <linux/magic.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -11,6 +9,8 @@
 #include <utility>
 
 #include "skiff/lib/base/architecture.hpp"
+#include "skiff/lib/linux/change_times.hpp"
+#include "skiff/lib/linux/walk_order.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -58,18 +58,11 @@ Result<UniqueFd> open_tree(const std::string& directory) {
 }
 
 // Returns a time such that a file whose change time is earlier gets another with its next write, or
-// 0. A write through mmap(2) sets it only for a clean page, so this writes all pages back.
+// 0.
 Result<std::int64_t> settle_change_times(const std::string& directory) {
-  constexpr std::uint32_t kLocalTypes[] = {EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
-                                           F2FS_SUPER_MAGIC};
-  SKIFF_TRY(const UniqueFd root, open_tree(directory));
-  const std::int64_t start = file_time_now();
-  struct statfs disk {};
-  const bool is_settled =
-      ::fstatfs(root.get(), &disk) == 0 &&
-      std::ranges::count(kLocalTypes, static_cast<std::uint32_t>(disk.f_type)) != 0 &&
-      ::syncfs(root.get()) == 0;
-  return is_settled ? start - 2 * kNanosecondsPerSecond : 0;  // some count only whole seconds
+  SKIFF_TRY(const sys::SettledTime settled, sys::settle_change_times(directory));
+  if (settled.time == 0) return 0;
+  return settled.time - 2 * kNanosecondsPerSecond;  // some count only whole seconds
 }
 
 // Visits the root too, and begins all paths with `prefix` and the tree's name.
@@ -149,8 +142,7 @@ class IndexCursor {
 
   // Paths must come in the order of a walk. Returns null if the first copy lacks the file.
   Result<const IndexedFile*> find(const std::string& path) {
-    const auto rank = [](char c) { return c == '/' ? 0 : static_cast<unsigned char>(c) + 1; };
-    while (std::ranges::lexicographical_compare(path_, path, {}, rank, rank)) {
+    while (sys::precedes_in_walk(path_, path)) {
       while (block_) SKIFF_CHECK(next_block());
       if (unread_ == 0) return nullptr;
       SKIFF_CHECK(read(&file_, sizeof file_));

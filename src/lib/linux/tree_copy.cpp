@@ -14,6 +14,7 @@
 #include <cerrno>
 #include <memory>
 
+#include "copy_shortcut.hpp"
 #include "skiff/lib/base/architecture.hpp"
 #include "skiff/lib/base/log.hpp"
 #include "skiff/lib/base/text.hpp"
@@ -61,7 +62,10 @@ Result<void> set_xattr(int fd, const std::string& path, const std::string& key,
 // `fd` is the entry itself if it is a regular file or a directory.
 Result<void> set_metadata(int parent, const std::string& name, int fd, const TreeEntry& entry) {
   // The owner comes first, because changing it clears set-user-ID and capabilities.
-  if (::fchownat(parent, name.c_str(), entry.uid, entry.gid, AT_SYMLINK_NOFOLLOW) != 0) {
+  const bool is_open = fd >= 0;
+  if ((is_open
+           ? ::fchown(fd, entry.uid, entry.gid)
+           : ::fchownat(parent, name.c_str(), entry.uid, entry.gid, AT_SYMLINK_NOFOLLOW)) != 0) {
     if (errno != EINVAL) return create_error(entry.path);
     return invalid(
         fmt::format("failed to create {}: its owner {}:{} needs the uidmap package and ranges in "
@@ -70,11 +74,12 @@ Result<void> set_metadata(int parent, const std::string& name, int fd, const Tre
   }
   for (const auto& [key, value] : entry.xattrs) SKIFF_CHECK(set_xattr(fd, entry.path, key, value));
   const timespec times[2] = {entry.modified, entry.modified};
-  if ((!S_ISLNK(entry.mode) && ::fchmodat(parent, name.c_str(), entry.mode & 07777U, 0) != 0) ||
-      ::utimensat(parent, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
-    return create_error(entry.path);
-  }
-  return {};
+  const mode_t mode = entry.mode & 07777U;
+  const bool is_set =
+      is_open ? ::fchmod(fd, mode) == 0 && ::futimens(fd, times) == 0
+              : (S_ISLNK(entry.mode) || ::fchmodat(parent, name.c_str(), mode, 0) == 0) &&
+                    ::utimensat(parent, name.c_str(), times, AT_SYMLINK_NOFOLLOW) == 0;
+  return is_set ? Result<void>() : create_error(entry.path);
 }
 
 Result<void> read_xattrs(int fd, TreeEntry& entry) {
@@ -144,12 +149,16 @@ class TreeReader {
   // Offered each file that may be shared. Returns false if it must be visited instead.
   using Share =
       std::function<Result<bool>(const std::string& path, int directory, const std::string& name)>;
+  // The same for each regular file that is no hard link, before it is opened.
+  using Take = std::function<bool(const std::string& path, const struct statx& status)>;
 
-  TreeReader(const std::string& root, const TreeFilter& filter, TreeVisitor visit, Share share)
+  TreeReader(const std::string& root, const TreeFilter& filter, TreeVisitor visit, Share share,
+             Take take)
       : root_(root),
         filter_(filter),
         visit_(std::move(visit)),
         share_(std::move(share)),
+        take_(std::move(take)),
         names_(root),
         linked_(root) {}
 
@@ -178,7 +187,7 @@ class TreeReader {
   Result<UniqueFd> read_entry(int parent, const std::string& name, const std::string& path) {
     UniqueFd found(::openat(parent, name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct statx s {};
-    if (!found || ::statx(found.get(), "", AT_EMPTY_PATH, STATX_BASIC_STATS, &s) != 0) {
+    if (!found || ::statx(found.get(), "", AT_EMPTY_PATH, kStatusFields, &s) != 0) {
       if (errno == ENOENT) return UniqueFd();  // a temporary file is gone
       return read_error(path);
     }
@@ -205,6 +214,7 @@ class TreeReader {
       SKIFF_CHECK(visit_(entry, -1));
       return UniqueFd();
     }
+    if (S_ISREG(entry.mode) && take_ && take_(path, s)) return UniqueFd();
     UniqueFd fd = reopen_entry(found.get(), entry.mode, parent, name);
     if (!fd && errno == ENOENT && S_ISDIR(entry.mode)) return UniqueFd();
     if (!fd) return read_error(path);
@@ -219,6 +229,7 @@ class TreeReader {
   const TreeFilter& filter_;
   TreeVisitor visit_;
   Share share_;       // may be empty
+  Take take_;         // may be empty
   std::string path_;  // of the current entry
   SpillBuffer names_;
   LinkedFiles linked_;
@@ -228,7 +239,8 @@ class TreeReader {
 
 Result<void> copy_content(int from, int to, const TreeEntry& entry) {
   if (entry.size == 0 || ::ioctl(to, FICLONE, from) == 0) return {};
-  for (off_t at = 0; at < entry.size;) {
+  off_t at = 0;
+  while (at < entry.size) {
     at = ::lseek(from, at, SEEK_DATA);
     if (at < 0 && errno == ENXIO) break;  // only a hole is left
     const off_t end = at < 0 ? at : ::lseek(from, at, SEEK_HOLE);
@@ -239,6 +251,7 @@ Result<void> copy_content(int from, int to, const TreeEntry& entry) {
       if (sent <= 0) return create_error(entry.path);
     }
   }
+  if (at == entry.size) return {};
   return ::ftruncate(to, entry.size) == 0 ? Result<void>() : create_error(entry.path);
 }
 
@@ -354,17 +367,31 @@ Result<TreeEntry> describe_directory(int fd, std::string path) {
 
 Result<void> walk_tree(const std::string& root, const TreeFilter& filter,
                        const TreeVisitor& visit) {
-  return TreeReader(root, filter, visit, nullptr).run();
+  return TreeReader(root, filter, visit, nullptr, nullptr).run();
 }
 
 Result<void> copy_tree(const std::string& from, const std::string& to, const TreeFilter& filter) {
+  return copy_tree_with(from, to, filter, nullptr);
+}
+
+Result<void> copy_tree_with(const std::string& from, const std::string& to,
+                            const TreeFilter& filter, CopyShortcut* shortcut) {
   if (::mkdir(to.c_str(), 0700) != 0 && errno != EEXIST) return create_error(to);
   SKIFF_TRY(TreeWriter writer, TreeWriter::open(to));
+  struct statx offered {};  // the last regular file
+  const auto take = [&](const std::string& path, const struct statx& status) {
+    offered = status;
+    return shortcut != nullptr && shortcut->take(path, status, writer);
+  };
   const auto copy = [&](const TreeEntry& entry, int source) {
-    return writer.add(entry, [&](int fd) { return copy_content(source, fd, entry); });
+    return writer.add(entry, [&](int fd) -> Result<void> {
+      SKIFF_CHECK(copy_content(source, fd, entry));
+      if (shortcut != nullptr) shortcut->copied(entry.path, offered, fd);
+      return {};
+    });
   };
   const auto share = std::bind_front(&TreeWriter::add_shared, &writer);
-  SKIFF_CHECK(TreeReader(from, filter, copy, share).run());
+  SKIFF_CHECK(TreeReader(from, filter, copy, share, take).run());
   return writer.finish();
 }
 
