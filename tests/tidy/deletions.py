@@ -4,7 +4,7 @@ import re
 
 FILES = re.compile(
     r"::(unlink|unlinkat|rmdir)\((?!const|\))|\b(fs|filesystem)::remove(_all)?\(|"
-    r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\("
+    r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_tree_in_parallel|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\("
 )
 OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(|\.remove\(\w+, &?outcome\b")
 BEYOND_UPSTREAM = (

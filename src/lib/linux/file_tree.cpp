@@ -3,8 +3,10 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,7 +18,9 @@
 #include <utility>
 #include <vector>
 
+#include "parallel_closer.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/parallel_removal.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -24,11 +28,12 @@ namespace {
 // An entry may be the mount point of a file system that does not respond.
 constexpr int kCached = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
 
-// Returns the type, mode, device and blocks of an entry.
+// Returns the type, mode, device, links and blocks of an entry.
 bool cached_status(int directory, const char* name, struct stat& out) {
   struct statx found {};
-  if (::statx(directory, name, kCached, STATX_TYPE | STATX_MODE | STATX_BLOCKS, &found) != 0)
-    return false;
+  constexpr unsigned kFields = STATX_TYPE | STATX_MODE | STATX_NLINK | STATX_BLOCKS;
+  if (::statx(directory, name, kCached, kFields, &found) != 0) return false;
+  out.st_nlink = found.stx_nlink;
   out.st_mode = found.stx_mode;
   out.st_dev = makedev(found.stx_dev_major, found.stx_dev_minor);
   out.st_blocks = static_cast<blkcnt_t>(found.stx_blocks);
@@ -186,10 +191,11 @@ class TreeWalk {
 // One pass over a tree, which removes what it can.
 class TreeRemoval {
  public:
-  explicit TreeRemoval(const std::string& path) {
+  // `closer` may be null.
+  TreeRemoval(const std::string& path, ParallelCloser* closer) : closer_(closer) {
     if (!remove_or_enter(AT_FDCWD, path.c_str())) return;
     const auto leave = [this](int directory, const char* name) {
-      record_change(::unlinkat(directory, name, AT_REMOVEDIR));
+      remove_with_blocks(directory, name, AT_REMOVEDIR);
     };
     TreeWalk walk(std::bind_front(&TreeRemoval::visit, this), leave);
     const int unreadable = walk.run(path);
@@ -223,6 +229,10 @@ class TreeRemoval {
       if (errno != ENOTDIR) record_error(errno);
       return false;
     }
+    if (S_ISREG(status.st_mode) && status.st_nlink == 1 && status.st_blocks > 0) {
+      remove_with_blocks(directory, name, 0);
+      return false;
+    }
     if (!S_ISDIR(status.st_mode)) {
       record_change(::unlinkat(directory, name, 0));
       return false;
@@ -238,6 +248,14 @@ class TreeRemoval {
     return true;
   }
 
+  void remove_with_blocks(int directory, const char* name, int flags) {
+    UniqueFd held;
+    if (closer_ != nullptr) held.reset(::openat(directory, name, O_PATH | O_NOFOLLOW | O_CLOEXEC));
+    const int result = ::unlinkat(directory, name, flags);
+    record_change(result);
+    if (result == 0 && held) closer_->add(std::move(held));
+  }
+
   void record_change(int result) {
     if (result == 0) {
       ++changes_;
@@ -250,10 +268,19 @@ class TreeRemoval {
     if (error_ == 0 && number != ENOENT) error_ = number;
   }
 
+  ParallelCloser* closer_;
   int error_ = 0;
   std::uint64_t changes_ = 0, names_tried_ = 0;
   bool has_left_entries_ = false;
 };
+
+Result<void> remove_in_passes(const std::string& path, ParallelCloser* closer) {
+  for (;;) {
+    const TreeRemoval pass(path, closer);
+    if (pass.error() == 0) return {};
+    if (!pass.needs_another_pass()) return errno_error(pass.error(), "failed to remove " + path);
+  }
+}
 
 }  // namespace
 
@@ -304,12 +331,15 @@ void for_each_entry(const std::string& root, const EntryVisitor& visit) {
   TreeWalk(visit_path, [](int, const char*) {}).run(root + "/.");
 }
 
-Result<void> remove_tree(const std::string& path) {
-  for (;;) {
-    const TreeRemoval pass(path);
-    if (pass.error() == 0) return {};
-    if (!pass.needs_another_pass()) return errno_error(pass.error(), "failed to remove " + path);
-  }
+Result<void> remove_tree(const std::string& path) { return remove_in_passes(path, nullptr); }
+
+Result<void> remove_tree_in_parallel(const std::string& path) {
+  // NFS and FUSE keep a name for a file that is open, so its directory could not be removed.
+  struct statfs disk {};
+  const std::string parent = path.substr(0, path.rfind('/') + 1) + ".";
+  const bool is_ext4 = ::statfs(parent.c_str(), &disk) == 0 && disk.f_type == EXT4_SUPER_MAGIC;
+  ParallelCloser closer;
+  return remove_in_passes(path, is_ext4 ? &closer : nullptr);
 }
 
 }  // namespace skiff::sys
