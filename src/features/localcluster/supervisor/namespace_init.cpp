@@ -34,6 +34,7 @@
 #include "skiff/lib/linux/descriptor_passing.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/lib/linux/ip_header.hpp"
+#include "skiff/lib/linux/parallel_removal.hpp"
 #include "skiff/lib/linux/program.hpp"
 #include "skiff/lib/linux/spawn.hpp"
 #include "skiff/lib/linux/system.hpp"
@@ -175,6 +176,16 @@ Result<void> redirect_egress_to(const ClusterNetwork& network, std::uint16_t tcp
   return nft::commit(*socket, std::move(batch));
 }
 
+// A cluster that starts again is asked for its API before the node has an address. By default, the
+// kernel would look for that only a second later. It still gives up after three seconds.
+void look_for_nodes_often(const ClusterNetwork& network) {
+  const std::string path = fmt::format("net/ipv{}/neigh/{}/", network.v6 ? 6 : 4, kBridge);
+  for (const char* probes : {"mcast_solicit", "ucast_solicit"}) {
+    if (!netlink::write_sysctl(path + probes, "60")) return;  // then a start only takes longer
+  }
+  (void)netlink::write_sysctl(path + "retrans_time_ms", "50");
+}
+
 Result<void> make_bridge() {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
@@ -198,6 +209,7 @@ Result<void> make_bridge() {
   }
   SKIFF_CHECK(route.change_link(bridge.index, netlink::LinkChange{.up = true}));
   for (const ClusterNetwork& network : bridge_networks()) {
+    look_for_nodes_often(network);
     SKIFF_CHECK(route.add_address(bridge.index, {network.bridge(), network.machines().length}));
     SKIFF_CHECK(route.add_route({.gateway = network.machine(1), .interface = bridge.index}));
   }
@@ -445,8 +457,8 @@ Result<int> run_as_namespace_root(const IdMappings& mappings, std::uint64_t name
 }
 
 Result<void> remove_cluster_files(const std::string& directory) {
-  if (sys::remove_tree(directory)) return {};
-  const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1; };
+  if (sys::remove_tree_in_parallel(directory)) return {};
+  const auto remove = [&] { return sys::remove_tree_in_parallel(directory) ? 0 : 1; };
   if (const IdMappings mappings = find_id_mappings(); mappings.rootless) {
     (void)run_as_namespace_root(mappings, 0, remove);
   }
