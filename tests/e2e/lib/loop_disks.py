@@ -11,11 +11,11 @@ from common import run, wait_for
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 
 
-def mount_new(disk):
+def mount_new(disk, size="256M"):
     if not sandbox.has_loop_device():
         pytest.skip("needs loop devices")
     disk.with_suffix(".img").unlink(missing_ok=True)
-    run("mke2fs", "-q", "-t", "ext4", f"{disk}.img", "256M")
+    run("mke2fs", "-q", "-t", "ext4", f"{disk}.img", size)
     run("mount", "-o", "loop", f"{disk}.img", disk)
 
 

@@ -144,12 +144,16 @@ Result<void> check_is_new(const LocalCluster& cluster) {
 Result<InstalledCluster> install_copy(const SavedCluster& saved, const Staging& staging,
                                       const LocalCluster& target) {
   const std::string staged = staging.file(kStagedCluster);
-  SKIFF_CHECK(saved.restore_files(staged));
+  SKIFF_TRY(const RestoredFiles restored, RestoredFiles::stage(saved, target.file(kSaveDirectory),
+                                                               std::nullopt, staging, staged));
+  SKIFF_CHECK(restored.complete());
   SKIFF_TRY(PodNames pods, saved.restore_database(staged, target, 0));
   SKIFF_CHECK(LocalCluster::at(staged).save(saved.settings));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
   SKIFF_CHECK(check_is_new(target));
-  return install_cluster(staging, target, std::move(pods));
+  SKIFF_TRY(InstalledCluster installed, install_cluster(staging, target, std::move(pods)));
+  restored.record(target);
+  return installed;
 }
 
 }  // namespace skiff::localcluster

@@ -3,6 +3,7 @@
 #include <fnmatch.h>
 
 #include <algorithm>
+#include <cstring>
 #include <span>
 
 #include "cluster/staging.hpp"
@@ -54,7 +55,8 @@ constexpr const char* kWrittenInRoot[] = {"etc/*", "var/*", "var/lib/*"};
 
 bool matches_exactly(Patterns patterns, const std::string& path, int flags = 0) {
   return std::ranges::any_of(patterns, [&](const char* pattern) {
-    return ::fnmatch(pattern, path.c_str(), FNM_PATHNAME | flags) == 0;
+    const std::string_view literal(pattern, std::strcspn(pattern, "*?["));  // rules out most paths
+    return path.starts_with(literal) && ::fnmatch(pattern, path.c_str(), FNM_PATHNAME | flags) == 0;
   });
 }
 

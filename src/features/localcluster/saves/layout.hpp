@@ -16,6 +16,10 @@ inline constexpr const char* kSaveRecordFile = "save.json";
 inline constexpr const char* kSaveSnapshotFile = "state.snapshot";
 bool describes_save(std::string_view path);
 
+// In a cluster's directory: which of its files equal those of a save (tree_save.hpp). Release 0.2.0
+// too leaves a file with such a name out of its saves.
+inline constexpr const char* kPairRecordFile = "cluster.yaml.pairs";
+
 // For copying a cluster to a save, and back. Skips keys, the database, and what a start creates
 // again, and shares blobs. Fails for a link that would make two clusters use the same files.
 Result<sys::Transfer> saved_files(const sys::TreeEntry& entry);

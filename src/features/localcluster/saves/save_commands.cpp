@@ -83,7 +83,7 @@ Result<SavedCluster> stage_copy_of(const LocalCluster& cluster, const Staging& s
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   if (a.current || !has_save(cluster)) {
     print_out("Copying \"{}\" as it is now.\n", cluster.name());
-    return SavedCluster::capture(cluster, staging, staging.file(kStagedSave));
+    return SavedCluster::capture(cluster, staging, staging.file(kStagedSave), std::nullopt);
   }
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   print_out("Copying \"{}\" as it was saved at {}.\n", cluster.name(), format_time(saved.time));
@@ -129,10 +129,12 @@ Result<int> save_under_name(const SaveArguments& a) {
   SKIFF_TRY(const SaveOwnership ownership, ownership_after_saving(save, cluster, a.keep));
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
-  SKIFF_TRY(const SavedCluster saved,
-            SavedCluster::capture(cluster, staging, staging.file(kStagedSave)));
+  SKIFF_TRY(
+      const SavedCluster saved,
+      SavedCluster::capture(cluster, staging, staging.file(kStagedSave), save.state_directory()));
   SKIFF_CHECK(saved.write());
   SKIFF_CHECK(save.install(staging, kStagedCluster, ownership));
+  keep_pair_record(staging, cluster);
   print_out(
       "Cluster \"{0}\" is saved as \"{1}\"{2}, after {3:.2f} s. The save {4} the cluster.\n"
       "Return to it: skiff reset {0} --to {1}    Start from it: skiff up NAME --from {1}\n",
@@ -150,9 +152,11 @@ Result<int> save_cluster(const SaveArguments& a) {
   const bool replaces = has_save(cluster);
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(const SavedCluster saved,
-            SavedCluster::capture(cluster, staging, staging.file(kSaveDirectory)));
+            SavedCluster::capture(cluster, staging, staging.file(kSaveDirectory),
+                                  cluster.file(kSaveDirectory)));
   SKIFF_CHECK(saved.write());
   SKIFF_CHECK(staging.install(kSaveDirectory, cluster.file(kSaveDirectory)));
+  keep_pair_record(staging, cluster);
   const char* name = cluster.name().c_str();
   print_out(
       "Cluster \"{}\" is saved{}, after {:.2f} s.\n"
@@ -199,12 +203,12 @@ Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const St
   report_lost_layers(saved, image_cache_of(cluster));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
-  SKIFF_CHECK(saved.restore_files(staged));
-  if (has_save(cluster))
-    SKIFF_CHECK(share_tree(cluster.file(kSaveDirectory), staging.file(kStagedSave)));
+  SKIFF_TRY(const RestoredFiles restored,
+            RestoredFiles::stage(saved, source, cluster, staging, staged));
   SKIFF_CHECK(LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<InstalledCluster> {
+    SKIFF_CHECK(restored.complete());
     SKIFF_TRY(const auto last_revision, carry_over(cluster, staged));
     const store::Revision revision = last_revision.value_or(
         store::revision_after_fork(saved.state.revision, RealClock().wall()));
@@ -218,6 +222,7 @@ Result<InstalledCluster> replace_with_save(const LocalCluster& cluster, const St
                                             cluster.name() + " starts it with its data"};
   }
   print_out("Discarded all changes to \"{}\" since {}.\n", cluster.name(), format_time(saved.time));
+  restored.record(cluster);
   return replaced;
 }
 
@@ -233,7 +238,7 @@ Result<int> reset_cluster(const SaveArguments& a) {
     SKIFF_CHECK(cmdutil::confirm_deletion("all changes to the cluster \"" + name +
                                           "\" since it was saved, including those in its volumes"));
   }
-  SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
+  SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging, a.save));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   UpArguments requested;

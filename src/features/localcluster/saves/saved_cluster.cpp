@@ -12,6 +12,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <functional>
+#include <future>
 #include <set>
 
 #include "cluster/environment.hpp"
@@ -19,6 +20,7 @@
 #include "network/cluster_network.hpp"
 #include "nodes/squash_mount.hpp"
 #include "ports/host_ports.hpp"
+#include "saves/background_flush.hpp"
 #include "saves/layout.hpp"
 #include "skiff/api/record.hpp"
 #include "skiff/features/localcluster/local_cluster.hpp"
@@ -30,6 +32,7 @@
 #include "skiff/lib/base/print.hpp"
 #include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/unique_fd.hpp"
+#include "skiff/lib/linux/parallel_removal.hpp"
 #include "skiff/lib/linux/system.hpp"
 #include "skiff/program/cmdutil/command_line.hpp"
 #include "skiff/program/cmdutil/paths.hpp"
@@ -43,6 +46,7 @@ namespace skiff::localcluster {
 namespace {
 
 constexpr std::int64_t kSaveFormat = 1;
+constexpr const char* kStagedPairRecord = "pairs";
 
 // Whether no thread of the process can still change a file.
 bool is_suspended(pid_t pid) {
@@ -237,6 +241,18 @@ Result<sys::Transfer> database_files(const sys::TreeEntry& entry) {
   return sys::Transfer::skip;
 }
 
+Result<sys::Transfer> shared_files(const sys::TreeEntry&) { return sys::Transfer::share; }
+
+std::string save_in(const std::string& cluster) { return cluster + "/" + kSaveDirectory; }
+
+// No thread is left afterwards.
+Result<void> side_by_side(const std::function<Result<void>()>& first,
+                          const std::function<Result<void>()>& second) {
+  std::future<Result<void>> other = std::async(std::launch::async | std::launch::deferred, first);
+  SKIFF_CHECK(second());
+  return other.get();
+}
+
 bool has_usable_keys(const std::string& data_dir) {
   return membership::check_key_files(data_dir) &&
          cmdutil::path_exists(data_dir + "/pki/encryption.keys");
@@ -257,7 +273,8 @@ struct SaveRecord {
 }  // namespace
 
 Result<SavedCluster> SavedCluster::capture(const LocalCluster& cluster, const Staging& staging,
-                                           const std::string& directory) {
+                                           const std::string& directory,
+                                           const std::optional<std::string>& home) {
   SavedCluster out;
   out.directory = directory;
   out.origin = real_directory(cluster);
@@ -268,12 +285,25 @@ Result<SavedCluster> SavedCluster::capture(const LocalCluster& cluster, const St
   const std::string port = fmt::to_string(out.settings.registry_port);
   if (std::ranges::count(ports, port) == 0) ports.push_back(port);
   const std::string database = staging.file("database");
-  SKIFF_CHECK(while_frozen(cluster, [&] {
-    return run_as_cluster_root([&]() -> Result<void> {
-      SKIFF_CHECK(sys::copy_tree(cluster.file("node-1"), database, database_files));
-      return sys::copy_tree(cluster.directory(), directory, saved_files);
-    });
-  }));
+  const sys::TreeSave save{.live = cluster.directory(),
+                           .record = cluster.file(kPairRecordFile),
+                           .target = directory,
+                           .new_record = staging.file(kStagedPairRecord),
+                           .home = home.value_or(directory)};
+  sys::SettledTime settled;
+  const auto copy = [&]() -> Result<void> {
+    SKIFF_CHECK(sys::copy_tree(cluster.file("node-1"), database, database_files));
+    return save.run(settled, saved_files);
+  };
+  const auto copy_frozen = [&] {
+    return while_frozen(cluster, [&] { return run_as_cluster_root(copy); });
+  };
+  if (home) {
+    SKIFF_TRY(settled, sys::settle_change_times(save.live));
+    SKIFF_CHECK(while_flushing(save.live, copy_frozen));
+  } else {
+    SKIFF_CHECK(copy_frozen());
+  }
   SKIFF_TRY(out.state, with_database<backup::ClusterState>(database, out.settings.server_flags,
                                                            backup::read_database));
   backup::remove_published_keys(out.state);
@@ -309,18 +339,9 @@ Result<void> SavedCluster::write() const {
 }
 
 Result<void> SavedCluster::share_into(const std::string& to) {
-  SKIFF_CHECK(share_tree(directory, to));
+  SKIFF_CHECK(run_as_cluster_root([&] { return sys::copy_tree(directory, to, shared_files); }));
   directory = to;
   return {};
-}
-
-Result<void> SavedCluster::restore_files(const std::string& staged) const {
-  return run_as_cluster_root([&]() -> Result<void> {
-    SKIFF_CHECK(sys::copy_tree(directory, staged, saved_files));
-    SKIFF_TRY(const auto stores, stores_in(staged));
-    for (const std::string& store : stores) SKIFF_CHECK(runtime::keep_stored_tags(store));
-    return {};
-  });
 }
 
 Result<PodNames> SavedCluster::restore_database(const std::string& staged,
@@ -338,14 +359,55 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
   return ready;
 }
 
+// If this fails, the earlier record stays, and is still true.
+void keep_pair_record(const Staging& staging, const LocalCluster& cluster) {
+  ::rename(staging.file(kStagedPairRecord).c_str(), cluster.file(kPairRecordFile).c_str());
+}
+
+Result<RestoredFiles> RestoredFiles::stage(const SavedCluster& saved, const std::string& home,
+                                           const std::optional<LocalCluster>& replaced,
+                                           const Staging& staging, const std::string& staged) {
+  const sys::TreeRestore restore{.saved = saved.directory,
+                                 .home = home,
+                                 .live = replaced ? replaced->directory() : "",
+                                 .record = replaced ? replaced->file(kPairRecordFile) : "",
+                                 .target = staged,
+                                 .scratch = staging.file("restore")};
+  const auto copy = [&] { return restore.copy_changed(saved_files); };
+  SKIFF_CHECK(while_flushing(saved.directory, [&] { return run_as_cluster_root(copy); }));
+  return RestoredFiles(restore);
+}
+
+Result<void> RestoredFiles::complete() const {
+  const auto share_own_save = [&]() -> Result<void> {
+    const std::string own = save_in(restore_.live);
+    if (restore_.live.empty() || !cmdutil::path_exists(own)) return {};
+    return sys::copy_tree(own, save_in(restore_.target), shared_files);
+  };
+  return run_as_cluster_root([&]() -> Result<void> {
+    SKIFF_CHECK(side_by_side(share_own_save, [&] { return restore_.add_unchanged(); }));
+    SKIFF_TRY(const auto stores, stores_in(restore_.target));
+    for (const std::string& store : stores) SKIFF_CHECK(runtime::keep_stored_tags(store));
+    return {};
+  });
+}
+
+// The cluster is whole without the record, and Staging reports what cannot be removed.
+void RestoredFiles::record(const LocalCluster& cluster) const {
+  const std::string& old = restore_.target;
+  const auto remove_save = [&] { return sys::remove_tree_in_parallel(save_in(old)); };
+  const auto remove_others = [&]() -> Result<void> {
+    for (const std::string& name : files::list_or_empty(old)) {
+      if (name != kSaveDirectory) SKIFF_CHECK(sys::remove_tree_in_parallel(old + "/" + name));
+    }
+    return restore_.write_record(cluster.directory(), cluster.file(kPairRecordFile));
+  };
+  (void)run_as_cluster_root([&] { return side_by_side(remove_save, remove_others); });
+}
+
 Result<WallTime> time_of_save(const std::string& directory) {
   SKIFF_TRY(const auto record, api::read_record<SaveRecord>(directory + "/" + kSaveRecordFile));
   return parse_time(record.time);
-}
-
-Result<void> share_tree(const std::string& from, const std::string& to) {
-  const auto all = [](const sys::TreeEntry&) { return sys::Transfer::share; };
-  return run_as_cluster_root([&] { return sys::copy_tree(from, to, all); });
 }
 
 Result<std::optional<store::Revision>> carry_over(const LocalCluster& cluster,

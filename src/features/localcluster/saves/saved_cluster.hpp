@@ -10,11 +10,13 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 
 #include "cluster/staging.hpp"
 #include "saves/saved_objects.hpp"
 #include "skiff/lib/base/result.hpp"
+#include "skiff/lib/linux/tree_save.hpp"
 
 namespace skiff::localcluster {
 
@@ -26,9 +28,11 @@ struct SavedCluster {
   backup::ClusterState state;
 
   // Copies a running, paused or stopped cluster to the new `directory` in `staging`. Call write()
-  // to complete it. Requires the ClusterLock.
+  // to complete it. `home` is where the directory will stay as one of the cluster's saves, if it
+  // does; call keep_pair_record() once it is there. Requires the ClusterLock.
   static Result<SavedCluster> capture(const LocalCluster& cluster, const Staging& staging,
-                                      const std::string& directory);
+                                      const std::string& directory,
+                                      const std::optional<std::string>& home);
   // Verifies what it reads, which may come from another machine.
   static Result<SavedCluster> read(const std::string& directory);
   // Stores the members in `directory`.
@@ -37,19 +41,37 @@ struct SavedCluster {
   // Call write() after changing other members.
   Result<void> share_into(const std::string& to);
 
-  // The two steps that make `staged` the directory of a stopped cluster, apart from its settings.
-  Result<void> restore_files(const std::string& staged) const;
+  // With RestoredFiles, makes `staged` the directory of a stopped cluster, apart from its settings.
   // Uses the keys in `staged`, if it has any. Revisions continue above `min_revision`. Returns the
   // pods that were ready.
   Result<PodNames> restore_database(const std::string& staged, const LocalCluster& cluster,
                                     store::Revision min_revision) const;
 };
 
+// Lets the next save or reset skip the files that are then still as capture() has found them.
+void keep_pair_record(const Staging& staging, const LocalCluster& cluster);
+
+// The files of a save, on their way into the directory of a cluster.
+class RestoredFiles {
+ public:
+  // Copies them to the directory `staged`, except for those that the cluster `replaced` has, which
+  // may still run. Requires the lock of that. `home` is where the save is in the end.
+  static Result<RestoredFiles> stage(const SavedCluster& saved, const std::string& home,
+                                     const std::optional<LocalCluster>& replaced,
+                                     const Staging& staging, const std::string& staged);
+  // Adds the others, and the own save of the replaced cluster, which must have stopped.
+  Result<void> complete() const;
+  // Call it between Staging::install() and the start. Removes the files that were replaced, and
+  // lets the next save or reset skip the files that are then unchanged.
+  void record(const LocalCluster& cluster) const;
+
+ private:
+  explicit RestoredFiles(sys::TreeRestore restore) : restore_(std::move(restore)) {}
+  sys::TreeRestore restore_;
+};
+
 // When the save in `directory` was made, without reading its state.
 Result<WallTime> time_of_save(const std::string& directory);
-
-// Copies `from` to the new directory `to`, sharing its files.
-Result<void> share_tree(const std::string& from, const std::string& to);
 
 // Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
 // Returns the last revision of its database, unless that or the keys are damaged.
