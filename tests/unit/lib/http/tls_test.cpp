@@ -243,7 +243,7 @@ TEST_CASE("a connection whose handshake outlasts the client's certificate is not
   const Authorities ca;
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("server"));
-  TestServer server(loop.env, handler, options);
+  Server server(loop.env, handler, options);  // on this thread, so that a request has few steps
   const auto as = [&](const char* name) {
     TlsClientOptions tls;
     tls.ca_pem = ca.trusted.certificate_pem;
