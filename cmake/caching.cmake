@@ -8,10 +8,9 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   set(CMAKE_CXX_COMPILE_OPTIONS_USE_PCH -Xclang -include-pch -Xclang <PCH_FILE>)
   # Coverage data holds absolute paths, so it cannot be shared.
   if(CMAKE_CXX_COMPILER_LAUNCHER STREQUAL "ccache" AND NOT CMAKE_CXX_FLAGS_DEBUG MATCHES "coverage")
-    # The depend mode saves a run of the preprocessor, and huge pages save the compiler many page faults.
+    # The depend mode saves a run of the preprocessor.
     set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1 CCACHE_PCH_EXTSUM=1
-        CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
-        GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ccache)
+        CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime ccache)
     set(CMAKE_C_COMPILER_LAUNCHER ${CMAKE_CXX_COMPILER_LAUNCHER})
     set(SKIFF_PCH_LAUNCHER python3 ${CMAKE_SOURCE_DIR}/cmake/pch_checksum.py ${CMAKE_SOURCE_DIR})
   endif()
