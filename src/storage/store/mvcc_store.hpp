@@ -141,6 +141,7 @@ class MvccStore final : public Store {
     TimePoint appended_at{};
     bool done = false;
     bool withdrawn = false;  // done without an outcome: its Ops are committed again
+    bool watched = false;    // a waiter runs withdraw_when_stalled()
     std::optional<Error> error;
     Signal finished;
   };
@@ -170,6 +171,7 @@ class MvccStore final : public Store {
   // A stalled disk.
   Task<void> wait_for_outcome(std::shared_ptr<Batch> batch, const std::vector<Op>* ops);
   static Task<void> wait_until_done(std::shared_ptr<Batch> batch);
+  Task<void> wait_and_watch(std::shared_ptr<Batch> batch);
   Task<void> withdraw_when_stalled();
   static void restore(std::vector<Op>& ops, const std::vector<Result<ItemPtr>>& results);
   bool can_pass_stall(const std::vector<Op>& ops) const;

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "mvcc_store.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 
 namespace skiff::store {
 namespace {
@@ -31,7 +32,20 @@ std::optional<Error> MvccStore::append_error() const {
 
 Task<void> MvccStore::wait_for_outcome(std::shared_ptr<Batch> batch, const std::vector<Op>* ops) {
   if (stallable_log_ == nullptr || !are_volatile(*ops)) return wait_until_done(std::move(batch));
-  return race(wait_until_done(std::move(batch)), withdraw_when_stalled());
+  return wait_and_watch(std::move(batch));
+}
+
+// Ending a race throws, which costs as much as a write. So only one waiter of a batch watches the
+// disk, and another takes over if it is cancelled.
+Task<void> MvccStore::wait_and_watch(std::shared_ptr<Batch> batch) {
+  while (!batch->done && batch->watched) co_await batch->finished.wait();
+  if (batch->done) co_return;
+  batch->watched = true;
+  const ScopeExit hand_over([&] {
+    batch->watched = false;
+    batch->finished.notify_all();
+  });
+  co_await race(wait_until_done(batch), withdraw_when_stalled());
 }
 
 Task<void> MvccStore::wait_until_done(std::shared_ptr<Batch> batch) {

@@ -111,6 +111,19 @@ TEST_CASE_METHOD(Stalling, "stall: Leases pass a pending write, which follows th
   machine.stop();
 }
 
+TEST_CASE_METHOD(Stalling, "stall: a Lease passes although the writer before it has given up") {
+  stall();
+  begin(stamped("/pods/old"));
+  machine.loop.spawn([](Store* store, Clock* clock) -> Task<void> {
+    co_await race_for(store->commit_one(stamped("/leases/b")), clock->sleep_for(1s));
+  }(machine.store.get(), &machine.loop.clock));
+  pass(100ms);
+  const Outcome renewal = begin(stamped("/leases/a"));
+  pass(3s);
+  REQUIRE(renewal->has_value());
+  CHECK(renewal->value().has_value());
+}
+
 TEST_CASE_METHOD(Stalling, "stall: a withdrawn write is checked again, and leaves nothing") {
   stall();
   Op guarded = GENERATE(stamped("/pods/old"), erase("/pods/old"));
