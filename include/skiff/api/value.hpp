@@ -150,7 +150,9 @@ class Value {
   bool has(std::string_view key) const noexcept { return find(key) != nullptr; }
   // The member, or a shared null: so chains like v["spec"]["replicas"].as_int() are always safe.
   const Value& operator[](std::string_view key) const noexcept SKIFF_LIFETIMEBOUND;
-  const Value& operator[](const char* key) const noexcept SKIFF_LIFETIMEBOUND {
+  // Inlined even in cold modules, so that the length of a literal is a constant.
+  [[gnu::always_inline]] const Value& operator[](const char* key) const noexcept
+      SKIFF_LIFETIMEBOUND {
     return (*this)[std::string_view(key)];
   }
   const Value& operator[](std::size_t index) const noexcept SKIFF_LIFETIMEBOUND;  // element or null
