@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the checks of a release on the binaries in build/package, which ./dev package all has made from these sources, and
 prints one table. A check that has passed is repeated only if its binaries or its tests have changed. Checks that mostly wait
-overlap with the others. The logs are in build/release-check."""
+overlap with the others. The table is also written to build/package/CHECKS.txt, and the logs are in build/release-check."""
 import argparse
 import concurrent.futures
 import enum
@@ -46,6 +46,7 @@ class Check(typing.NamedTuple):
     files: list
     # The variables that select the binaries under test, and their architectures.
     binaries: dict = {"SKIFF": HOST}
+    option: str = ""  # that gives the argument which may be None
 
 
 def document_tests():
@@ -54,14 +55,16 @@ def document_tests():
     return rf"tidy\.|e2e\.({'|'.join(path.stem.removeprefix('test_') for path in modules)})\b"
 
 
-def checks(previous):
+def checks(previous, e2e_test=None, images=None):
     """They start in this order, as far as startable() allows."""
     documents, full = document_tests(), ["--full", "--strict-skips"]
     history, arm = [*HARNESS, "tests/e2e/cluster/go"], [*HARNESS, "packaging/sysroot.py"]
+    conformance = ["conformance", e2e_test, *(["--images", str(images)] if images else [])]
     return {
-        "upgrade": Check(["upgrade-test", previous], Load.WAITS, [*history, "tests/upgrade"]),
+        "upgrade": Check(["upgrade-test", previous], Load.WAITS, [*history, "tests/upgrade"], option="--previous"),
         "soak": Check(["soak", "1h"], Load.WAITS, [*HARNESS, "tests/soak"]),
         "linearizability": Check(["linearizability"], Load.WAITS, [*history, "tests/e2e/*/test_linearizability.py"]),
+        "conformance": Check(conformance, Load.WAITS, [*HARNESS, "tests/upstream/conformance.py"], option="--e2e-test"),
         "tests": Check(["test", rf"^(?!unit\.|{documents})", *full], Load.ALL_CPUS, CODE),
         "documents": Check(["test", f"^({documents})", *full], Load.ALL_CPUS, EVERYTHING),
         "unit": Check(["release-unit-tests"], Load.ALL_CPUS, [*CODE, ":!tests/e2e/*/test_*.py"]),
@@ -133,7 +136,7 @@ def record_path(name, check, binaries):
     if missing := set(check.binaries.values()) - set(binaries):
         raise FileNotFoundError(f"no package for {', '.join(sorted(missing))}")
     if None in check.arguments:
-        raise FileNotFoundError("needs --previous")
+        raise FileNotFoundError(f"needs {check.option}")
     inputs = [digest_of(each) if isinstance(each, pathlib.Path) else each for each in check.arguments]
     inputs += [make.digest_of_files(check.files), *(digest_of(binaries[each]) for each in check.binaries.values())]
     return STATE / f"{name}-{hashlib.sha256(json.dumps(inputs).encode()).hexdigest()}.json"
@@ -204,28 +207,31 @@ def main():
     names = ["libraries", *checks(None)]
     parser.add_argument("only", nargs="*", metavar="CHECK", help=f"run only these of: {', '.join(names)}")
     parser.add_argument("--patch", action="store_true", help=f"run those and the checks of a patch: {', '.join(PATCH)}")
-    parser.add_argument(
-        "--previous",
-        type=lambda path: pathlib.Path(path).resolve(),
-        metavar="BINARY",
-        help="the release to upgrade from and roll back to",
-    )
+    for option, metavar, text in (
+        ("--previous", "BINARY", "the release to upgrade from and roll back to"),
+        ("--e2e-test", "PROGRAM", "e2e.test of a Kubernetes release, for the check conformance"),
+        ("--images", "DIR", "its images as archives of `docker save`, instead of pulling them"),
+    ):
+        parser.add_argument(option, type=lambda path: pathlib.Path(path).resolve(), metavar=metavar, help=text)
     options = parser.parse_args()
     if unknown := set(options.only) - set(names):
         parser.error(f"there is no check {', '.join(sorted(unknown))}")
     selected = options.only + (PATCH if options.patch else []) or names
     if "upgrade" in selected and not (options.previous and options.previous.is_file()):
         parser.error("the check upgrade needs --previous, with the binary of the previous release")
+    if "conformance" in selected and not (options.e2e_test and options.e2e_test.is_file()):
+        parser.error("the check conformance needs --e2e-test, with the program e2e.test of a Kubernetes release")
     os.chdir(ROOT)
-    binaries, known = unpack(), checks(options.previous)
+    binaries, known = unpack(), checks(options.previous, options.e2e_test, options.images)
     rows = {"libraries": library_row(binaries) if "libraries" in selected else Row("not run")}
     due = {name: check.load for name, check in known.items() if name in selected and is_due(name, check, binaries)}
     run_all(due, lambda name: run(name, known[name], binaries), len(os.sched_getaffinity(0)))
     rows |= {name: recorded_row(name, check, binaries) for name, check in known.items()}
     changes = " with uncommitted changes" if make.git("status", "--porcelain", "--untracked-files=no") else ""
-    print(f"\nskiff {make.project_version()}, commit {make.git('rev-parse', 'HEAD')[0][:9]}{changes}")
-    for name, row in rows.items():
-        print(f"{name:16} {row.verdict:8} {row.detail}".rstrip())
+    table = f"skiff {make.project_version()}, commit {make.git('rev-parse', 'HEAD')[0][:9]}{changes}\n"
+    table += "".join(f"{name:16} {row.verdict:8} {row.detail}".rstrip() + "\n" for name, row in rows.items())
+    replace(PACKAGE / make.CHECKS, table.encode())
+    print("\n" + table, end="")
     return any(rows[name].verdict != "passed" for name in selected)
 
 

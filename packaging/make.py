@@ -23,6 +23,7 @@ import libraries
 import sbom
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
+CHECKS = "CHECKS.txt"  # the table of check.py
 ARCHITECTURES = {62: "amd64", 183: "arm64", 40: "armv7"}  # e_machine in an ELF header
 # Git pathspecs of what the files of a release are made from.
 SOURCES = ["CMakeLists.txt", "CMakePresets.json", "Dockerfile", "LICENSE", "cmake", "configs", "include", "packaging"]
@@ -295,7 +296,8 @@ def main():
     if (profile := pathlib.Path(options.binary + ".profile")).exists():
         made[f"skiff-linux-{architecture}.profdata"] = profile.read_bytes()
     target.mkdir(parents=True, exist_ok=True)
-    (target / "SHA256SUMS.sig").unlink(missing_ok=True)
+    for outdated in "SHA256SUMS.sig", CHECKS:
+        (target / outdated).unlink(missing_ok=True)
     for name, data in made.items():
         (target / name).write_bytes(data)
     (target / f"skiff-linux-{architecture}").chmod(0o755)

@@ -138,6 +138,27 @@ def test_a_patch_needs_the_libraries_the_upgrade_and_every_test_once(checkout):
     assert not re.search(f"{tests}|{documents}", "unit.store")
 
 
+def test_conformance_runs_the_given_suite_once(checkout):
+    done, _, calls = check(checkout, "conformance")
+    assert (done.returncode, calls) == (2, []) and "needs --e2e-test" in done.stderr
+    suite = checkout / "build/e2e.test"
+    suite.write_text("1.36")
+    arguments = "conformance", "--e2e-test", suite, "--images", checkout
+    _, verdicts, calls = check(checkout, *arguments)
+    assert (verdicts["conformance"], calls) == ("passed", [f"conformance {suite} --images {checkout} packaged"])
+    assert started(checkout, *arguments) == set()
+    suite.write_text("1.37")
+    assert started(checkout, *arguments) == {"conformance"}
+
+
+def test_the_table_is_a_file_of_the_release_until_it_is_packaged_again(checkout):
+    table = checkout / "build/package/CHECKS.txt"
+    printed = check(checkout, "soak")[0].stdout
+    assert printed.endswith(table.read_text()) and re.search(r"(?m)^soak +passed", table.read_text())
+    package(checkout)
+    assert not table.exists()
+
+
 def test_only_the_test_under_systemd_reads_a_page_outside_a_test_module():
     """Otherwise, a change of that page would not repeat the check."""
     paths = [path for folder in ("e2e", "soak", "upgrade") for path in ROOT.glob(f"tests/{folder}/**/*.py")]
