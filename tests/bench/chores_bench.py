@@ -1,10 +1,6 @@
 #!/usr/bin/env python3
-"""./dev bench chores: what monitoring and `skiff status` cost.
-
-scrapes: the server's CPU time for each of the kubelet's endpoints, with real pods.
-status: the time of `skiff status` in a cluster with simulated nodes, beside `skiff kubectl get pods`."""
+"""./dev bench chores: the server's CPU time for a scrape of each of the kubelet's endpoints, with real pods."""
 import argparse
-import os
 import pathlib
 import sys
 import time
@@ -12,8 +8,7 @@ from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import sandbox  # noqa: E402
-from local_clusters import LocalUser  # noqa: E402
-from manifests import BUSYBOX, deployment, manifest  # noqa: E402
+from manifests import BUSYBOX, deployment  # noqa: E402
 from networks import add_uplink  # noqa: E402
 from nodes import Server  # noqa: E402
 
@@ -43,34 +38,12 @@ def scrapes(sizes: list[int]) -> None:
     server.remove()
 
 
-def status(sizes: list[int]) -> None:
-    user = LocalUser(os.geteuid())
-    user.skiff("up --sim-nodes 50")
-    api, done = user.api(), 0
-    print("| Pods | skiff status | skiff kubectl get pods | Ratio |\n| --- | --- | --- | --- |")
-    for pods in sizes:
-        for name in (f"app-{number}" for number in range(done, pods // 3)):
-            app = deployment(name, BUSYBOX)
-            app["spec"]["replicas"] = 3
-            api.create(app, manifest("Service", name, spec={"selector": {"app": name}, "ports": [{"port": 80}]}))
-        done = pods // 3
-        api.wait_rollout("deployment", f"app-{done - 1}")
-        ours = mean_ms(time.monotonic, lambda: user.skiff("status"), 3)
-        listing = mean_ms(time.monotonic, lambda: user.skiff("kubectl get pods"), 3)
-        print(f"| {pods} | {ours:.0f} ms | {listing:.0f} ms | {listing / ours:.2f} |", flush=True)
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("part", nargs="?", choices=["scrapes", "status"], help="default: both")
-    part = parser.parse_args().part
+    argparse.ArgumentParser(description=__doc__).parse_args()
     sandbox.enter()
     with sandbox.script():
         add_uplink()
-        if part != "status":
-            scrapes([6, 60])
-        if part != "scrapes":
-            status([300, 3000])
+        scrapes([6, 60])
 
 
 if __name__ == "__main__":
