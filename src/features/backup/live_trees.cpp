@@ -275,13 +275,7 @@ Result<ScratchFile> scratch_file_for(const LiveTree& tree) {
 
 }  // namespace
 
-FileTime start_watching_writes() {
-  const std::int64_t now = file_time_now();
-  timespec tick{};  // files get the time of the last one
-  ::clock_getres(CLOCK_REALTIME_COARSE, &tick);
-  ::nanosleep(&tick, nullptr);
-  return FileTime{now};
-}
+FileTime start_watching_writes() { return FileTime{sys::next_change_time().time - 1}; }
 
 Result<LiveTreeCopy> LiveTreeCopy::write_first(LiveTree tree, const std::string& prefix,
                                                ArchiveWriter& out, const Proceed& proceed) {

@@ -20,7 +20,7 @@ struct LiveTree {
 
 // A time from the clock of files, in nanoseconds.
 enum class FileTime : std::int64_t {};
-// Returns a time that is before the change time of every later write. Takes a tick of the timer.
+// Returns a time that is before the change time of every later write. Takes up to two timer ticks.
 FileTime start_watching_writes();
 
 // The first copy is made while the tree changes, and records a checksum of each block in a
