@@ -155,6 +155,7 @@ def test_dev_run_says_what_it_will_install_before_it_does(checkout):
 
 def test_a_signal_during_the_start_of_a_program_reaches_it(checkout):
     script = """import commands, os, signal
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
 hang_up = lambda: os.kill(os.getppid(), signal.SIGHUP)
 commands.main(lambda: commands.run("/bin/sh", "-c", "/bin/sleep 1 >&- 2>&-; echo outlived", preexec_fn=hang_up))"""
     done = in_scripts(checkout, script)
