@@ -2,7 +2,7 @@
 Every three pods have a Deployment and a Service.
 
 The peer of `skiff kubectl` is the real kubectl with the same arguments. The other commands have none, so their baseline
-is the real `kubectl get pods` in the same cluster. The rows are sorted by their ratio at the larger size, worst first."""
+is the real `kubectl get pods` in the same cluster. The worst ratio at the larger size comes first."""
 import argparse
 import dataclasses
 import json
