@@ -36,15 +36,13 @@ const JsonIndex& Object::index() const {
   const JsonIndex* present = index_.load(std::memory_order_acquire);
   if (present != nullptr) [[likely]]
     return *present;
-  const JsonIndex* built = JsonIndex::create(owner_, json_);
+  JsonIndex::Reference built = JsonIndex::create(owner_, json_);
   if (built == nullptr) {
     // The bytes come from storage or the network, so this must not end the process.
     log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});
     built = JsonIndex::create(nullptr, "{}");
   }
-  if (index_.compare_exchange_strong(present, built)) return *built;
-  built->release();
-  return *present;
+  return index_.compare_exchange_strong(present, built.get()) ? *built.release() : *present;
 }
 
 const Value& Object::root() const { return *index().root; }

@@ -4,9 +4,11 @@
 #include <algorithm>
 #include <numeric>
 
+#include "codec/common_parts.hpp"
 #include "codec/json_reader.hpp"
 #include "codec/unset_field.hpp"
 #include "same_name.hpp"
+#include "skiff/api/json_skip.hpp"
 
 namespace skiff::api {
 namespace {
@@ -20,6 +22,11 @@ constexpr std::size_t kMinDeferredElementFieldBytes = 384;
 constexpr std::size_t kMinBytesPerTextToken = 1024;
 // Larger allocations must happen in Object::root(), which unlike the accessors may throw.
 constexpr std::size_t kMaxDeferredBytes = 1 << 20;
+
+// A common part has its own count of levels. Up to this size, the whole cannot be too deep.
+constexpr std::size_t kMaxCommonPartBytes = 2 * (JsonReader::kMaxDepth - kMaxDeferredDepth);
+constexpr std::size_t kMaxIndexBytesPerByte = sizeof(Value) / 2;  // as in [0,0,0]
+constexpr std::size_t kTypicalCommonParts = 16;
 
 constexpr std::size_t aligned_size(std::size_t bytes) {
   return (bytes + alignof(Value) - 1) / alignof(Value) * alignof(Value);
@@ -61,7 +68,7 @@ struct Value::Deferred {
 
 // A value or a member's name, in document order.
 struct JsonIndex::Token {
-  enum class Form : std::uint8_t { plain, escaped, deferred };
+  enum class Form : std::uint8_t { plain, escaped, deferred, common };
   Value::Type type;
   Form form = Form::plain;
   JsonPosition position = JsonPosition::other;
@@ -73,8 +80,8 @@ struct JsonIndex::Token {
 // Receives the events of a JsonReader.
 class JsonIndex::Tokenizer : public JsonHandler {
  public:
-  // `top` is JsonPosition::root for a whole object. Otherwise nothing is deferred.
-  Tokenizer(const JsonReader& reader, JsonPosition top) : reader_(reader), top_(top) {
+  // `top` is JsonPosition::root for a whole object. Otherwise nothing is deferred or shared.
+  Tokenizer(JsonReader& reader, JsonPosition top) : reader_(reader), top_(top) {
     tokens.reserve(std::min<std::size_t>(reader.text().size() / 8, 2048));
   }
 
@@ -91,6 +98,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
   }
   bool String(const char* text, unsigned size, bool) {
     if (depth_ == 1) set_root_field({text, size});
+    if (depth_ == 2 && name_ == "uid") set_uid({text, size});
     return add_text({text, size});
   }
   bool StartObject() { return open(Value::Type::object); }
@@ -99,6 +107,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
   bool EndArray(unsigned items) { return close(items, items * sizeof(Value)); }
 
   std::vector<Token> tokens;
+  std::vector<Reference> common_parts;
   std::size_t bytes = 0;  // that the layout needs
   std::string_view kind, api_version, metadata_json, managed_fields;
 
@@ -108,6 +117,8 @@ class JsonIndex::Tokenizer : public JsonHandler {
     std::size_t offset;
     std::size_t bytes_before;
     std::size_t deferred_before;
+    std::size_t parts_before;
+    const NullFields* nulls;  // only in a pod
   };
 
   [[gnu::always_inline]] bool add(Token token) {
@@ -130,6 +141,39 @@ class JsonIndex::Tokenizer : public JsonHandler {
     if (name_ == "apiVersion") api_version = value;
   }
 
+  void set_uid(std::string_view uid) {
+    if (tokens[open_].position != JsonPosition::metadata || kind != "Pod") return;
+    pod_uid_ = uid;
+    frames_[0].nulls = &null_fields_to_read(api_version, kind);
+    frames_[1].nulls = frames_[0].nulls->inside("metadata");
+  }
+
+  // Those of the container that begins here.
+  const NullFields* next_nulls() const {
+    const NullFields* outer = pod_uid_.empty() || depth_ == 0 ? nullptr : frames_[depth_ - 1].nulls;
+    if (outer == nullptr || tokens[open_].type == Value::Type::array) return outer;
+    return outer->inside(name_);
+  }
+
+  // Skips the container that begins here if other pods have it too. The candidates are the fields
+  // of the metadata, spec and status, and those of their lists' elements.
+  bool add_common_part(const NullFields* nulls) {
+    if (pod_uid_.empty() || (depth_ != 2 && depth_ != 4)) return false;
+    const std::size_t begin = reader_.offset() - 1;
+    const std::string_view rest = reader_.text().substr(begin, kMaxCommonPartBytes);
+    const std::string_view json = rest.substr(0, skip_json_value(rest, 0));
+    if (json.size() <= 2 || json.size() == rest.size()) return false;
+    Reference part = find_common_part(json, nulls, pod_uid_);
+    if (!part) return false;
+    const Value::Rep root = part->root->rep_;
+    add({.type = root.type, .form = Token::Form::common, .size = root.size, .data = root.data});
+    deferred_bytes_ += json.size() * kMaxIndexBytesPerByte;  // a deferred container shares nothing
+    common_parts.reserve(kTypicalCommonParts);
+    common_parts.push_back(std::move(part));
+    reader_.skip_to(begin + json.size() - 1);
+    return true;
+  }
+
   JsonPosition position_of(Value::Type type) const {
     using enum JsonPosition;
     if (depth_ == 0) return top_;
@@ -143,9 +187,13 @@ class JsonIndex::Tokenizer : public JsonHandler {
 
   bool open(Value::Type type) {
     if (!in_fields_) {
-      if (depth_ <= kMaxDeferredDepth)
-        frames_[depth_] = {reader_.offset() - 1, bytes, deferred_bytes_};
       const JsonPosition position = position_of(type);
+      if (depth_ <= kMaxDeferredDepth) {
+        frames_[depth_] = {reader_.offset() - 1, bytes, deferred_bytes_, common_parts.size(),
+                           next_nulls()};
+        skipped_ = position == JsonPosition::other && add_common_part(frames_[depth_].nulls);
+        if (skipped_) return true;
+      }
       add({.type = type, .position = position, .size = open_});
       open_ = static_cast<std::uint32_t>(tokens.size() - 1);
       in_fields_ = position == JsonPosition::fields;
@@ -155,6 +203,7 @@ class JsonIndex::Tokenizer : public JsonHandler {
 
   bool close(std::uint32_t children, std::size_t own_bytes) {
     constexpr std::size_t kFieldsDepth = 4;
+    if (std::exchange(skipped_, false)) return true;
     if (--depth_ > kFieldsDepth && in_fields_) return true;
     const std::uint32_t at = open_;
     open_ = std::exchange(tokens[at].size, children);
@@ -189,15 +238,18 @@ class JsonIndex::Tokenizer : public JsonHandler {
     token.size = static_cast<std::uint32_t>(json.size());
     token.data.chars = json.data();
     tokens.resize(at + 1);
+    common_parts.resize(frame.parts_before);
   }
 
-  const JsonReader& reader_;
+  JsonReader& reader_;
   JsonPosition top_;
-  std::string_view name_;  // the last one
+  std::string_view name_;     // the last one
+  std::string_view pod_uid_;  // empty for another kind
   std::size_t depth_ = 0;
   std::size_t deferred_bytes_ = 0;
   std::uint32_t open_ = 0;  // the innermost open container, whose `size` holds the next outer one
   bool in_fields_ = false;  // fieldsV1 is only checked
+  bool skipped_ = false;    // the next event ends a common part
   std::array<Frame, kMaxDeferredDepth + 1> frames_{};
 };
 
@@ -237,6 +289,7 @@ class JsonIndex::Layout {
   }
 
   void place_container(Value& out, const Token& token, const NullFields* nulls) {
+    if (token.form == Token::Form::common) return;
     if (token.form == Token::Form::deferred) {
       deferred = new (allocate(aligned_size(sizeof(Value::Deferred))))
           Value::Deferred{token.text(), nulls, &index_, deferred};
@@ -309,21 +362,33 @@ class JsonIndex::Layout {
   std::span<char> free_;
 };
 
-const JsonIndex* JsonIndex::create(std::shared_ptr<const void> owner, std::string_view json) {
+JsonIndex::Reference JsonIndex::create(std::shared_ptr<const void> owner, std::string_view json) {
   constexpr std::size_t kMaxBytes = 256 << 20;  // so that the size of the index fits 32 bits
   if (json.size() > kMaxBytes) return nullptr;
   JsonReader reader(json);
   Tokenizer source(reader, JsonPosition::root);
   if (reader.read(source).IsError() || source.tokens[0].type != Value::Type::object) return nullptr;
-  const NullFields& nulls = null_fields_to_read(source.api_version, source.kind);
+  return assemble(std::move(owner), source, &null_fields_to_read(source.api_version, source.kind));
+}
 
+JsonIndex::Reference JsonIndex::create_part(std::shared_ptr<const void> owner,
+                                            std::string_view json, const NullFields* nulls) {
+  JsonReader reader(json);
+  Tokenizer source(reader, JsonPosition::other);
+  return reader.read(source).IsError() ? nullptr : assemble(std::move(owner), source, nulls);
+}
+
+JsonIndex::Reference JsonIndex::assemble(std::shared_ptr<const void> owner, Tokenizer& source,
+                                         const NullFields* nulls) {
   constexpr std::size_t kHeader = aligned_size(sizeof(JsonIndex));
-  char* memory = static_cast<char*>(operator new(kHeader + 2 * sizeof(Value) + source.bytes));
+  const std::size_t parts_at = kHeader + 2 * sizeof(Value) + source.bytes;
+  const std::size_t parts = source.common_parts.size();
+  char* memory = static_cast<char*>(operator new(parts_at + parts * sizeof(Reference)));
   auto* index = new (memory) JsonIndex;
   auto* root = new (memory + kHeader) Value;
   auto* entries = new (root + 1) Value;
   Layout layout(source, *index, entries + 1);
-  layout.place(*root, &nulls);
+  layout.place(*root, nulls);
   entries->rep_ = layout.managed_entries;
   index->root = root;
   index->managed_entries = entries;
@@ -331,7 +396,16 @@ const JsonIndex* JsonIndex::create(std::shared_ptr<const void> owner, std::strin
   index->metadata_json = source.metadata_json;
   index->owner_ = std::move(owner);
   index->deferred_ = layout.deferred;
-  return index;
+  index->common_parts_ = {reinterpret_cast<Reference*>(memory + parts_at), parts};
+  std::ranges::uninitialized_move(source.common_parts, index->common_parts_);
+  return Reference(index);
+}
+
+JsonIndex::Reference JsonIndex::retain_if_alive() const noexcept {
+  std::size_t count = references_.load(std::memory_order_relaxed);
+  while (count != 0 && !references_.compare_exchange_weak(count, count + 1)) {
+  }
+  return Reference(count != 0 ? this : nullptr);
 }
 
 void JsonIndex::release() const noexcept {
@@ -339,8 +413,11 @@ void JsonIndex::release() const noexcept {
   for (const Value::Deferred* part = deferred_; part != nullptr; part = part->next) {
     operator delete(part->value.load(std::memory_order_relaxed));
   }
-  this->~JsonIndex();
-  operator delete(const_cast<JsonIndex*>(this));
+  auto* self = const_cast<JsonIndex*>(this);
+  std::ranges::destroy(common_parts_);
+  self->owner_.reset();  // until then, retain_if_alive() may be called
+  self->~JsonIndex();
+  operator delete(self);
 }
 
 const JsonIndex& JsonIndex::of(const Value& object) noexcept {

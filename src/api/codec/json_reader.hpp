@@ -64,6 +64,8 @@ class JsonReader {
   std::string_view text() const { return text_; }
   // After the bracket, while the start or end of a container is reported.
   std::size_t offset() const { return static_cast<std::size_t>(stream_.src_ - stream_.head_); }
+  // While the start of a container is reported: continues at its closing bracket.
+  void skip_to(std::size_t bracket) { stream_.src_ = stream_.head_ + bracket; }
   // Where a reported string is in text(). Null if it has escapes, which make it longer there.
   const char* find_verbatim(std::string_view decoded) const {
     const char* begin = text_.data() + (decoded.data() - stream_.head_);
