@@ -6,19 +6,21 @@
 
 namespace skiff::api {
 
-// For names of equal size. A memcmp() of a constant size needs no call.
-inline bool same_characters(std::string_view a, std::string_view b) noexcept {
-  const std::size_t size = a.size();
-  if (size < 4 || size > 32) return a == b;
-  for (std::size_t at = 0; at + 4 < size; at += 4) {
-    if (std::memcmp(a.data() + at, b.data() + at, 4) != 0) return false;
-  }
-  return std::memcmp(a.data() + size - 4, b.data() + size - 4, 4) == 0;
+// Compares the first and the last N bytes. A memcmp() of a constant size needs no call.
+template <std::size_t N>
+[[gnu::always_inline]] inline bool same_ends(const char* a, const char* b,
+                                             std::size_t size) noexcept {
+  return std::memcmp(a, b, N) == 0 && std::memcmp(a + size - N, b + size - N, N) == 0;
 }
 
 // Same as a == b. One write compares thousands of short names.
 [[gnu::always_inline]] inline bool same_name(std::string_view a, std::string_view b) noexcept {
-  return a.size() == b.size() && same_characters(a, b);
+  const std::size_t size = a.size();
+  if (size != b.size()) return false;
+  if (size > 16) return size <= 32 ? same_ends<16>(a.data(), b.data(), size) : a == b;
+  if (size >= 8) return same_ends<8>(a.data(), b.data(), size);
+  if (size >= 4) return same_ends<4>(a.data(), b.data(), size);
+  return size >= 2 ? same_ends<2>(a.data(), b.data(), size) : a == b;
 }
 
 }  // namespace skiff::api

@@ -52,6 +52,7 @@ struct Value::Members : std::vector<Member> {
   };
   using Index = std::set<std::size_t, ByName>;
   static constexpr std::size_t kMaxUnindexed = 128;
+  static constexpr std::size_t kFirstCapacity = 4;   // saves most objects two reallocations
   static constexpr unsigned kScansBeforeIndex = 64;  // roughly the cost of building it
 
   explicit Members(std::vector<Member> members) : vector(std::move(members)) {}
@@ -78,6 +79,7 @@ struct Value::Members : std::vector<Member> {
 
   Value& append(std::string_view key) {
     StepLimit::charge(sizeof(Member) + key.size());
+    if (capacity() == 0) reserve(kFirstCapacity);
     push_back({Name(key), Value()});
     if (Index* current = index.load(std::memory_order_relaxed)) {
       if (current->size() + 1 == size()) {
@@ -400,9 +402,11 @@ bool equal_so_far(const Value& a, const Value& b, Pairs& pairs, unsigned level) 
     case Value::Type::string:
       return a.as_string() == b.as_string();
     case Value::Type::array: {
-      if (a.size() != b.size()) return false;
-      for (std::size_t i = 0; i < a.size(); ++i) {
-        if (!equal_so_far(a[i], b[i], pairs, level + 1)) return false;
+      const std::span<const Value> x = a.items(), y = b.items();
+      if (x.size() != y.size()) return false;
+      if (x.data() == y.data()) return true;  // shared
+      for (std::size_t i = 0; i < x.size(); ++i) {
+        if (!equal_so_far(x[i], y[i], pairs, level + 1)) return false;
       }
       return true;
     }
