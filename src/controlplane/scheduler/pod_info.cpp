@@ -16,7 +16,7 @@ using api::LabelSelector;
 using api::Value;
 
 // The API has merged matchLabelKeys and mismatchLabelKeys into the selector.
-AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
+AffinityTerm affinity_term(corev1::PodAffinityTerm term, corev1::Pod pod) {
   AffinityTerm out;
   if (auto selector = LabelSelector::from(term.label_selector().json()))
     out.selector = std::move(*selector);
@@ -26,7 +26,7 @@ AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
       out.ns_selector = std::move(*selector);
     }
   } else if (out.namespaces.empty()) {
-    out.namespaces.push_back(pod.key.ns);
+    out.namespaces.push_back(pod.ns());
   }
   out.topology_key = term.topology_key();
   return out;
@@ -34,7 +34,7 @@ AffinityTerm affinity_term(corev1::PodAffinityTerm term, const PodInfo& pod) {
 
 // `Affinity` is PodAffinity or PodAntiAffinity.
 template <class Affinity>
-void read_affinity_terms(Affinity affinity, const PodInfo& pod, std::vector<AffinityTerm>& required,
+void read_affinity_terms(Affinity affinity, corev1::Pod pod, std::vector<AffinityTerm>& required,
                          std::vector<AffinityTerm>& preferred) {
   for (const auto term : affinity.required_during_scheduling_ignored_during_execution()) {
     required.push_back(affinity_term(term, pod));
@@ -106,6 +106,70 @@ std::vector<std::string> required_node_names(const std::vector<api::NodeSelector
   return out;
 }
 
+std::shared_ptr<const PodDemands> demands_of(corev1::Pod pod, const PodInfo* similar) {
+  const corev1::PodSpec spec = pod.spec();
+  PodDemands out;
+  out.scheduler_name = spec.scheduler_name();
+  const auto controller = api::controller_of(pod);
+  for (const char* kind : {"ReplicaSet", "ReplicationController", "StatefulSet"}) {
+    if (controller.kind() == kind) out.controller_uid = controller.uid();
+  }
+  out.requests = to_resources(api::pod_requests(pod.json()));
+  out.nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
+  collect_host_ports(spec, out.host_ports);
+  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+    for (const corev1::Container c : containers) {
+      out.images.push_back(with_tag(c.image()));
+      for (const auto rule : c.restart_policy_rules()) {
+        if (rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers)
+          out.restarts_all_containers = api::feature_enabled("NodeDeclaredFeatures");
+      }
+    }
+  }
+  for (const corev1::Volume volume : spec.volumes()) {
+    if (volume.has_image()) out.images.push_back(with_tag(volume.image().reference()));
+  }
+  if (similar != nullptr && *similar->demands == out) return similar->demands;
+  return std::make_shared<const PodDemands>(std::move(out));
+}
+
+// Compares everything that constraints_of() reads.
+bool same_constraints(corev1::Pod a, corev1::Pod b) {
+  const auto terms = [](corev1::PodSpec spec) {
+    return std::tuple(spec.tolerations(), spec.node_selector(), spec.affinity(),
+                      spec.topology_spread_constraints());
+  };
+  if (a.ns() != b.ns() || terms(a.spec()) != terms(b.spec())) return false;
+  const auto reads_labels = [](auto constraint) { return !constraint.match_label_keys().empty(); };
+  return std::ranges::none_of(a.spec().topology_spread_constraints(), reads_labels) ||
+         a.labels() == b.labels();
+}
+
+std::shared_ptr<const PodConstraints> constraints_of(corev1::Pod pod, const PodInfo* similar) {
+  if (similar != nullptr && same_constraints(pod, *similar->object)) return similar->constraints;
+  const corev1::PodSpec spec = pod.spec();
+  PodConstraints out;
+  for (const auto t : spec.tolerations()) out.tolerations.push_back(Toleration::parse(t.json()));
+  out.node_affinity = api::PodNodeAffinity::parse(spec.json());
+  if (const auto& required = out.node_affinity.terms.required)
+    out.pinned_nodes = required_node_names(*required);
+  read_affinity_terms(spec.affinity().pod_affinity(), pod, out.required_affinity_terms,
+                      out.preferred_affinity_terms);
+  read_affinity_terms(spec.affinity().pod_anti_affinity(), pod, out.required_anti_affinity_terms,
+                      out.preferred_anti_affinity_terms);
+  // More than a pod can have when it is created, so only labels that were added later exceed it.
+  Budget label_keys(4096);
+  for (const auto c : spec.topology_spread_constraints()) {
+    out.spread_constraints.push_back(SpreadConstraint::parse(c));
+    for (const auto& name : c.match_label_keys()) {
+      if (const Value* value = pod.labels().json().find(name); value && label_keys.spend(1))
+        out.spread_constraints.back().selector.add(
+            {name, LabelSelector::Operator::in, {value->as_string()}});
+    }
+  }
+  return std::make_shared<const PodConstraints>(std::move(out));
+}
+
 }  // namespace
 
 SpreadConstraint SpreadConstraint::parse(corev1::TopologySpreadConstraint c) {
@@ -145,17 +209,15 @@ bool HostPort::conflicts(const HostPort& o) const {
          (ip == o.ip || ip == "0.0.0.0" || o.ip == "0.0.0.0");
 }
 
-PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
+PodInfo::PodInfo(Ptr<corev1::Pod> source, const PodInfo* similar)
+    : object(std::move(source)),
+      demands(demands_of(*object, similar)),
+      constraints(constraints_of(*object, similar)) {
   const corev1::Pod pod = *object;
   const corev1::PodSpec spec = pod.spec();
   key = pod.key();
   uid = pod.uid();
   node_name = spec.node_name();
-  scheduler_name = spec.scheduler_name();
-  const auto controller = api::controller_of(pod);
-  for (const char* kind : {"ReplicaSet", "ReplicationController", "StatefulSet"}) {
-    if (controller.kind() == kind) controller_uid = controller.uid();
-  }
   priority = spec.priority();
   can_preempt = spec.preemption_policy() != corev1::PreemptionPolicy::kNever;
   nominated_node = pod.status().nominated_node_name();
@@ -164,53 +226,13 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   deleting = pod.deleting();
   gated = !spec.scheduling_gates().empty();
   labels = api::share(pod.labels().json());
-  requests = to_resources(api::pod_requests(pod.json()));
-  nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
-  collect_host_ports(spec, host_ports);
   pvc_names = api::pvc_names(pod);
-  for (const auto containers : {spec.init_containers(), spec.containers()}) {
-    for (const corev1::Container c : containers) {
-      images.push_back(with_tag(c.image()));
-      for (const auto rule : c.restart_policy_rules()) {
-        if (rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers)
-          restarts_all_containers = api::feature_enabled("NodeDeclaredFeatures");
-      }
-    }
-  }
-  for (const corev1::Volume volume : spec.volumes()) {
-    if (volume.has_image()) images.push_back(with_tag(volume.image().reference()));
-  }
-  for (const auto t : spec.tolerations()) tolerations.push_back(Toleration::parse(t.json()));
-  node_affinity = api::PodNodeAffinity::parse(spec.json());
-  if (const auto& required = node_affinity.terms.required)
-    pinned_nodes = required_node_names(*required);
-  read_affinity_terms(spec.affinity().pod_affinity(), *this, required_affinity_terms,
-                      preferred_affinity_terms);
-  read_affinity_terms(spec.affinity().pod_anti_affinity(), *this, required_anti_affinity_terms,
-                      preferred_anti_affinity_terms);
-  // More than a pod can have when it is created, so only labels that were added later exceed it.
-  Budget label_keys(4096);
-  for (const auto c : spec.topology_spread_constraints()) {
-    spread_constraints.push_back(SpreadConstraint::parse(c));
-    for (const auto& name : c.match_label_keys()) {
-      if (const Value* value = labels.find(name); value && label_keys.spend(1))
-        spread_constraints.back().selector.add(
-            {name, LabelSelector::Operator::in, {value->as_string()}});
-    }
-  }
 }
 
 bool PodInfo::same_template(const PodInfo& other) const {
-  const auto projected = [](const PodInfo& p) {
-    return std::tie(p.controller_uid, p.key.ns, p.priority, p.labels, p.requests,
-                    p.nonzero_requests, p.host_ports, p.images, p.restarts_all_containers);
-  };
-  const auto terms = [](const PodInfo& p) {
-    const corev1::PodSpec spec = p.object->spec();
-    return std::tuple(spec.tolerations(), spec.node_selector(), spec.affinity(),
-                      spec.topology_spread_constraints());
-  };
-  return projected(*this) == projected(other) && terms(*this) == terms(other);
+  return priority == other.priority && (demands == other.demands || *demands == *other.demands) &&
+         labels == other.labels &&
+         (constraints == other.constraints || same_constraints(*object, *other.object));
 }
 
 bool PodInfo::tolerates(const Taint& taint) const {

@@ -215,6 +215,12 @@ ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_nam
   return at != profile_states_.end() ? at->get() : nullptr;
 }
 
+PodInfoPtr& Scheduler::Impl::last_sibling_of(corev1::Pod pod) {
+  const std::hash<std::string_view> hash;
+  const std::size_t siblings = hash(pod.ns()) * 31 + hash(pod.metadata().generate_name());
+  return last_siblings_[siblings % last_siblings_.size()];
+}
+
 void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now) {
   if (!occupied_node(*old).empty() && occupied_node(*old) != occupied_node(*now))
     queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
@@ -223,9 +229,11 @@ void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>
     release_node(old->uid());
     snapshot_.remove_pod(old->uid());
     snapshot_.unmark_victim(old->uid());
+    if (PodInfoPtr& last = last_sibling_of(*old); last && last->uid == old->uid()) last = nullptr;
     return;
   }
-  auto pod = std::make_shared<const PodInfo>(now);
+  PodInfoPtr pod = std::make_shared<const PodInfo>(now, last_sibling_of(*now).get());
+  last_sibling_of(*now) = pod;
   const bool pending = pod->node_name.empty() && !pod->terminal && !pod->deleting;
   if (pending && profile_state_of(pod->scheduler_name) != nullptr)
     return on_pending(old, std::move(pod));

@@ -66,6 +66,8 @@ class Scheduler::Impl {
                          const Ptr<resourcev1::ResourceClaim>& now);
   void on_devices_changed();
   void on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now);
+  // A recent pod that probably has the same template. May be null.
+  PodInfoPtr& last_sibling_of(corev1::Pod pod);
   void on_pending(const Ptr<corev1::Pod>& old, PodInfoPtr pod);
   ProfileState* profile_state_of(const std::string& scheduler_name);
   Task<void> run();
@@ -117,6 +119,7 @@ class Scheduler::Impl {
   std::vector<std::unique_ptr<ProfileState>> profile_states_;
   std::vector<std::unique_ptr<Extender>> extenders_;
   Snapshot snapshot_;
+  std::array<PodInfoPtr, 256> last_siblings_;  // by the hash of a generateName
   DisruptionBudgets budgets_;
   SchedulingQueue queue_;
   TaskGroup* tasks_ = nullptr;

@@ -64,31 +64,22 @@ struct SpreadConstraint {
   static SpreadConstraint parse(corev1::TopologySpreadConstraint constraint);
 };
 
-struct PodInfo {
-  explicit PodInfo(Ptr<corev1::Pod> pod);
-
-  Ptr<corev1::Pod> object;
-  api::NamespacedName key;
-  std::string uid;
-  std::string node_name;
+// What a pod takes of a node, and who places it.
+struct PodDemands {
   std::string scheduler_name;
   std::string controller_uid;  // "" unless that kind's pods are spread by default
-  std::int64_t priority = 0;
-  bool can_preempt = true;     // preemptionPolicy allows preempting other pods
-  std::string nominated_node;  // status.nominatedNodeName
-  std::string start_time;      // status.startTime; "" if not started
-  bool terminal = false;       // Succeeded or Failed: holds no resources
-  bool deleting = false;
-  bool gated = false;                    // has schedulingGates
-  bool restarts_all_containers = false;  // and nodes declare whether they can
-  api::Value labels;
   Resources requests;
   // Requests for scoring: containers without requests count as 100m and 200Mi each.
   Resources nonzero_requests;
-  std::vector<Toleration> tolerations;
   std::vector<HostPort> host_ports;
-  std::vector<std::string> images;     // of containers and volumes, with their tags
-  std::vector<std::string> pvc_names;  // including those of ephemeral volumes
+  std::vector<std::string> images;       // of containers and volumes, with their tags
+  bool restarts_all_containers = false;  // and nodes declare whether they can
+  bool operator==(const PodDemands&) const = default;
+};
+
+// Where a pod may run.
+struct PodConstraints {
+  std::vector<Toleration> tolerations;
   api::PodNodeAffinity node_affinity;
   // The node names allowed by required node affinity (DaemonSet pods name one). Empty: any.
   std::vector<std::string> pinned_nodes;
@@ -97,6 +88,44 @@ struct PodInfo {
   std::vector<AffinityTerm> preferred_affinity_terms;
   std::vector<AffinityTerm> preferred_anti_affinity_terms;
   std::vector<SpreadConstraint> spread_constraints;
+};
+
+struct PodInfo {
+  // Shares the demands and the constraints of `similar`, if they are equal. It may be null.
+  explicit PodInfo(Ptr<corev1::Pod> pod, const PodInfo* similar = nullptr);
+
+  Ptr<corev1::Pod> object;
+  const std::shared_ptr<const PodDemands> demands;
+  const std::shared_ptr<const PodConstraints> constraints;
+  api::NamespacedName key;
+  std::string uid;
+  std::string node_name;
+  std::int64_t priority = 0;
+  std::string nominated_node;  // status.nominatedNodeName
+  std::string start_time;      // status.startTime; "" if not started
+  bool terminal = false;       // Succeeded or Failed: holds no resources
+  bool deleting = false;
+  bool gated = false;       // has schedulingGates
+  bool can_preempt = true;  // preemptionPolicy allows preempting other pods
+  api::Value labels;
+  std::vector<std::string> pvc_names;  // including those of ephemeral volumes
+
+  const std::string& scheduler_name = demands->scheduler_name;
+  const std::string& controller_uid = demands->controller_uid;
+  const Resources& requests = demands->requests;
+  const Resources& nonzero_requests = demands->nonzero_requests;
+  const std::vector<HostPort>& host_ports = demands->host_ports;
+  const std::vector<std::string>& images = demands->images;
+  const bool& restarts_all_containers = demands->restarts_all_containers;
+  const std::vector<Toleration>& tolerations = constraints->tolerations;
+  const api::PodNodeAffinity& node_affinity = constraints->node_affinity;
+  const std::vector<std::string>& pinned_nodes = constraints->pinned_nodes;
+  using Terms = std::vector<AffinityTerm>;
+  const Terms& required_affinity_terms = constraints->required_affinity_terms;
+  const Terms& required_anti_affinity_terms = constraints->required_anti_affinity_terms;
+  const Terms& preferred_affinity_terms = constraints->preferred_affinity_terms;
+  const Terms& preferred_anti_affinity_terms = constraints->preferred_anti_affinity_terms;
+  const std::vector<SpreadConstraint>& spread_constraints = constraints->spread_constraints;
 
   // Returns true if namespace, controller, labels, priority, requests, ports, images, tolerations
   // and all node and pod constraints are equal. Volumes and devices may differ.

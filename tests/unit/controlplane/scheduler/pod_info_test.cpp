@@ -149,6 +149,33 @@ TEST_CASE("node selectors and node affinity") {
   }
 }
 
+TEST_CASE("a pod shares the demands and the constraints of a similar pod only if they are equal") {
+  const auto read = [](const std::string& spec, const std::string& labels, const PodInfo* similar,
+                       const char* ns = "a") {
+    api::Value value = builders::pod_value("p", spec, labels);
+    value.member("metadata").set("namespace", ns);
+    return PodInfo(builders::stored<corev1::Pod>(std::move(value)), similar);
+  };
+  const PodInfo plain = read("{}", "{a: b}", nullptr);
+  CHECK(read("{}", "{a: c}", &plain).demands == plain.demands);
+  CHECK(read("{}", "{a: c}", &plain).constraints == plain.constraints);
+  CHECK(read("{}", "{a: b}", &plain, "other").constraints != plain.constraints);
+  for (const std::string& spec :
+       {builders::requesting("{cpu: '1'}"), std::string("{schedulerName: other}")}) {
+    CHECK(read(spec, "{a: b}", &plain).demands != plain.demands);
+    CHECK(read(spec, "{a: b}", &plain).constraints == plain.constraints);
+  }
+  const char* by_label = "{topologySpreadConstraints: [{topologyKey: z, matchLabelKeys: [a]}]}";
+  for (const char* spec : {"{tolerations: [{key: k}]}", "{nodeSelector: {k: v}}",
+                           "{affinity: {nodeAffinity: {}}}", by_label}) {
+    CHECK(read(spec, "{a: b}", &plain).demands == plain.demands);
+    CHECK(read(spec, "{a: b}", &plain).constraints != plain.constraints);
+  }
+  const PodInfo spread = read(by_label, "{a: b}", nullptr);
+  CHECK(read(by_label, "{a: b}", &spread).constraints == spread.constraints);
+  CHECK(read(by_label, "{a: c}", &spread).constraints != spread.constraints);
+}
+
 TEST_CASE("pod affinity terms resolve their namespaces") {
   const std::string head =
       "{affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
