@@ -43,6 +43,13 @@ struct Index {
       if (it->second.empty()) members.erase(it);
     }
   }
+  void update(const Entry* entry, std::vector<std::string> before, std::vector<std::string> now) {
+    if (before == now) return;
+    std::ranges::sort(now);
+    std::erase_if(before, [&](const auto& key) { return std::ranges::binary_search(now, key); });
+    erase(entry, before);
+    insert(entry, now);
+  }
 };
 
 // A callback of another component, which may be destroyed before the informer.
@@ -108,14 +115,27 @@ struct Informer::State final : WatchSink {
     for (const auto& [key, object] : snapshot) call(handler, nullptr, object, view_of(*object));
   }
 
+  // `previous` is what the indexes know of `entry`. Either object may be null.
+  void reindex(std::span<Index> changed, const Entry* entry, const api::Object* previous,
+               const api::Object* current) const {
+    if (changed.empty()) return;
+    const Activity activity("indexing", entry->first.ns, entry->first.name, path,
+                            (current != nullptr ? current : previous)->uid());
+    if (activity.quarantined()) return;
+    for (Index& index : changed) {
+      // Most indexes of pods are for features that a cluster does not use.
+      auto before = index_keys(index, entry, index.members.empty() ? nullptr : previous);
+      index.update(entry, std::move(before), index_keys(index, entry, current));
+    }
+  }
+
   std::vector<std::string> index_keys(Index& index, const Entry* entry,
-                                      const api::Object& object) const {
-    const Activity activity("indexing", entry->first.ns, entry->first.name, path, object.uid());
-    if (activity.quarantined()) return {};
+                                      const api::Object* object) const {
+    if (object == nullptr) return {};
     try {
-      return index.function(object);
+      return index.function(*object);
     } catch (...) {
-      report_exception(object);
+      report_exception(*object);
       // The entry's keys are unknown, and no pointer to it may outlive it.
       for (auto& bucket : index.members) bucket.second.erase(entry);
       return {};
@@ -166,28 +186,12 @@ struct Informer::State final : WatchSink {
                                 self->list_error.empty() ? "" : ": ", self->list_error)};
   }
 
-  void put(const api::NamespacedName& key, ObjectPtr object) {
-    check_owner(env.executor);
-    const auto [it, added] = objects.try_emplace(key);
-    const ObjectPtr previous = std::exchange(it->second, object);
-    for (Index& index : indexes) {
-      const auto now = index_keys(index, &*it, *object);
-      if (added) {
-        index.insert(&*it, now);
-      } else if (const auto before = index_keys(index, &*it, *previous); before != now) {
-        index.erase(&*it, before);
-        index.insert(&*it, now);
-      }
-    }
-    notify_handlers(previous, object);
-  }
-
   void drop(const api::NamespacedName& key) {
     check_owner(env.executor);
     const auto it = objects.find(key);
     if (it == objects.end()) return;
     const ObjectPtr previous = it->second;
-    for (Index& index : indexes) index.erase(&*it, index_keys(index, &*it, *previous));
+    reindex(indexes, &*it, previous.get(), nullptr);
     objects.erase(it);
     notify_handlers(previous, nullptr);
   }
@@ -200,9 +204,15 @@ struct Informer::State final : WatchSink {
   // A handler must never see an object turn into another of the same name.
   void upsert(const api::NamespacedName& key, const ObjectPtr& object) {
     if (!object) return drop(key);
-    const auto it = objects.find(key);
-    if (it != objects.end() && it->second->uid() != object->uid()) drop(key);
-    put(key, object);
+    check_owner(env.executor);
+    auto it = objects.try_emplace(key).first;
+    if (it->second && it->second->uid() != object->uid()) {
+      drop(key);
+      it = objects.try_emplace(key).first;
+    }
+    const ObjectPtr previous = std::exchange(it->second, object);
+    reindex(indexes, &*it, previous.get(), object.get());
+    notify_handlers(previous, object);
   }
 
   // The first list is handled in parts, so that a large one does not occupy the strand. A later
@@ -280,7 +290,7 @@ void Informer::add_index(std::string name, IndexFunction function) {
   Index& index = state_->indexes.emplace_back(Index{std::move(name), std::move(function), {}});
   // The cache is not empty when a component is created again after a failure.
   for (const Entry& entry : state_->objects) {
-    index.insert(&entry, state_->index_keys(index, &entry, *entry.second));
+    state_->reindex({&index, 1}, &entry, nullptr, entry.second.get());
   }
 }
 

@@ -103,6 +103,24 @@ TEST_CASE("an object that the transform leaves out is deleted for handlers, and 
   CHECK(f.informer.reached(f.api.revision));
 }
 
+TEST_CASE("an index follows the keys that an object gains, keeps, repeats and loses") {
+  Fixture f;
+  f.informer.add_index("letters", [](const api::Object& o) {
+    std::vector<std::string> keys;
+    for (const char letter : o["spec"]["nodeName"].as_string()) keys.emplace_back(1, letter);
+    return keys;
+  });
+  f.start();
+  REQUIRE(f.api.create_now(kPods.in("a"), pod("p")).has_value());
+  for (const std::string_view letters : {"cab", "abc", "bbd", "b", "", "dd", "a"}) {
+    const Value patch = Value::object({{"spec", Value::object({{"nodeName", letters}})}});
+    REQUIRE(f.api.patch_now(kPods.at("a", "p"), patch).has_value());
+    f.loop.run(1s);
+    for (const std::string_view key : {"a", "b", "c", "d"})
+      CHECK(f.informer.count_by_index("letters", key) == (letters.contains(key) ? 1 : 0));
+  }
+}
+
 TEST_CASE("a broken watch resumes without a new list") {
   Fixture f;
   f.start();
