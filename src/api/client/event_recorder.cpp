@@ -30,8 +30,10 @@ constexpr std::string_view kCombined = "(combined from similar events): ";
 
 // One Event object, written or about to be.
 struct Record {
-  api::Document<Event> event;
-  std::int64_t count = 1;
+  std::optional<api::Document<Event>> event;  // until it is written
+  std::string name_suffix;
+  WallTime first{};
+  std::int64_t count = 0;
   bool created = false;
   bool pending = false;
   int failed_tries = 0;  // of the current write
@@ -51,7 +53,7 @@ struct Bucket {
   TimePoint last{};
 };
 
-// The size of each LRU cache. An Event takes about 4 KiB in the three, in each busy component.
+// The size of each LRU cache. An Event takes at most 4 KiB in the three, in each busy component.
 std::size_t max_records() { return memory_share(Use::recent_events) / 4096; }
 
 std::string nanos_hex(WallTime t) {
@@ -107,8 +109,9 @@ struct EventRecorder::State {
   bool combine(const std::string& similar_key, std::size_t message_hash);
   void sweep();
   void enqueue(const RecordPtr& record);
-  api::Document<Event> make(api::Document<ObjectReference> involved, std::string_view type,
-                            std::string_view reason, std::string message);
+  api::Document<Event> make(const Record& record, api::Document<ObjectReference> involved,
+                            std::string_view type, std::string_view reason,
+                            std::string message) const;
   void record(const Value& object, std::string_view type, std::string_view reason,
               std::string message, std::string_view field_path);
   Write write_for(const Record& record) const;
@@ -157,7 +160,7 @@ void EventRecorder::State::sweep() {
 // When the queue is full, the namespace with the most pending Events loses one.
 void EventRecorder::State::enqueue(const RecordPtr& record) {
   if (record->pending) return;
-  record->queued = pending_shares.acquire(record->event->ns());
+  record->queued = pending_shares.acquire((*record->event)->ns());
   if (!record->queued) return;
   record->queued.on_revoked([this, revoked = record.get()] {
     revoked->pending = false;
@@ -168,19 +171,21 @@ void EventRecorder::State::enqueue(const RecordPtr& record) {
   changed.notify();
 }
 
-api::Document<Event> EventRecorder::State::make(api::Document<ObjectReference> involved,
+api::Document<Event> EventRecorder::State::make(const Record& record,
+                                                api::Document<ObjectReference> involved,
                                                 std::string_view type, std::string_view reason,
-                                                std::string message) {
-  const WallTime now = env.clock->wall() + std::chrono::microseconds(sequence++ % 1000);
+                                                std::string message) const {
   const auto& ns = involved->namespace_();
   api::Document<Event> event;
   const auto edit = event.edit();
   edit.metadata()
-      .set_name(involved->name() + "." + nanos_hex(now))
+      .set_name(involved->name() + "." + record.name_suffix)
       .set_namespace(ns.empty() ? "default" : ns);
   edit.set_involved_object(std::move(involved)).set_reason(reason).set_message(std::move(message));
   edit.source().set_component(component).set_host(api::omit_empty(host));
   edit.set_type(type).set_reporting_component(component).set_reporting_instance(host);
+  edit.set_first_timestamp(format_time(record.first));
+  edit.set_last_timestamp(format_time(env.clock->wall())).set_count(record.count);
   return event;
 }
 
@@ -206,22 +211,20 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
   const TimePoint now = env.clock->now();
   RecordPtr record;
   if (const RecordPtr* known = records.find(key)) record = *known;
-  if (record && now - record->last <= kSimilarWindow) {
-    ++record->count;
-    record->event.edit().set_message(std::move(message));
-  } else {
+  if (!record || now - record->last > kSimilarWindow) {
     record = std::make_shared<Record>();
-    record->event = make(std::move(involved), type, reason, std::move(message));
-    record->event.edit().set_first_timestamp(format_time(env.clock->wall()));
+    record->first = env.clock->wall();
+    record->name_suffix = nanos_hex(record->first + std::chrono::microseconds(sequence++ % 1000));
     records[key] = record;
   }
+  ++record->count;
   record->last = now;
-  record->event.edit().set_last_timestamp(format_time(env.clock->wall())).set_count(record->count);
+  record->event = make(*record, std::move(involved), type, reason, std::move(message));
   enqueue(record);
 }
 
 Write EventRecorder::State::write_for(const Record& record) const {
-  const Event event = *record.event;
+  const Event event = **record.event;
   Write write;
   write.ref = resources::kEvents.in(event.ns());
   if (!record.created) {
@@ -247,7 +250,8 @@ void EventRecorder::State::finished(const RecordPtr& record, const Result<Object
   record->created = false;
   if (!expired_on_server || record->pending) return;
   record->count = 1;
-  record->event.edit().set_count(1).set_first_timestamp(record->event->last_timestamp());
+  if (const auto last = parse_time((*record->event)->last_timestamp())) record->first = *last;
+  record->event->edit().set_count(1).set_first_timestamp(format_time(record->first));
   enqueue(record);
 }
 
@@ -280,6 +284,7 @@ Task<void> EventRecorder::State::run() {
       const bool retries = needs_retry(*taken[i], results[i]);
       if (!retries) finished(taken[i], results[i]);
       if (retries || taken[i]->count != counts[i]) enqueue(taken[i]);
+      if (!taken[i]->pending) taken[i]->event.reset();
       most_tries = std::max(most_tries, taken[i]->failed_tries);
     }
     if (most_tries == 0) continue;

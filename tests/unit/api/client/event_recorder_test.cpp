@@ -99,7 +99,9 @@ TEST_CASE("a repeated Event increments its count") {
     f.loop.run(10s);
   }
   REQUIRE(f.api.all(kEvents).size() == 1);
-  CHECK((*f.api.all(kEvents)[0])["count"].as_int() == 3);
+  const Value event = f.api.all(kEvents)[0]->root();
+  CHECK(event["count"].as_int() == 3);
+  CHECK(event["firstTimestamp"].as_string() < event["lastTimestamp"].as_string());
   f.loop.run(1h);
   f.recorder.event(pod("x"), "Warning", "BackOff", "again");
   f.loop.run(1s);
