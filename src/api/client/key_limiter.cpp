@@ -23,16 +23,23 @@ bool changes_on_rewrite(std::string_view field, bool in_metadata) {
                          field == "managedFields");
 }
 
+// Unlike FNV, std::hash reads a word at a time.
+std::uint64_t combine(std::uint64_t hash, std::uint64_t next) {
+  return (std::rotl(hash, 29) ^ next) * 0x9E3779B97F4A7C15ULL;
+}
+std::uint64_t combine(std::uint64_t hash, std::string_view text) {
+  return text.empty() ? hash : combine(hash, std::hash<std::string_view>()(text));
+}
+
 std::uint64_t hash_value(const api::Value& value, bool is_metadata, std::uint64_t hash) {
   const std::uint64_t scalar =
       value.size() + (value.as_bool() ? 1 : 0) + std::bit_cast<std::uint64_t>(value.as_double());
-  hash = fnv1a_64({reinterpret_cast<const char*>(&scalar), sizeof scalar}, hash);
-  hash = fnv1a_64(value.as_string(), hash);
+  hash = combine(combine(hash, scalar), value.as_string());
   for (const api::Value& item : value.items()) hash = hash_value(item, false, hash);
   for (const api::Member& member : value.members()) {
     const std::string_view name = member.name;
     if (changes_on_rewrite(name, is_metadata)) continue;
-    hash = hash_value(member.value, name == "metadata", fnv1a_64(name, hash));
+    hash = hash_value(member.value, name == "metadata", combine(hash, name));
   }
   return hash;
 }
