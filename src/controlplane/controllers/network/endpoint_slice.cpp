@@ -294,7 +294,9 @@ class EndpointSliceController final : public SliceWriter {
     }
   }
 
-  ServicePods service_pods_{*this, [this](const NamespacedName& service, corev1::Pod pod) {
+  static constexpr int kSpacing = 5;
+  ServicePods service_pods_{*this, kSpacing,
+                            [this](const NamespacedName& service, corev1::Pod pod) {
                               trigger_times_.try_emplace(service, now());
                               record_change(service, pod);
                             }};

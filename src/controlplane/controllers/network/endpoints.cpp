@@ -123,7 +123,10 @@ class EndpointsController final : public LoopController {
                                       const Ptr<corev1::Endpoints>& present);
   Task<Result<Outcome>> sync(Ptr<corev1::Service> service);
 
-  ServicePods service_pods_{*this, std::bind_front(&EndpointsController::record_change, this)};
+  // No proxy reads Endpoints, and each write has all addresses.
+  static constexpr int kSpacing = 25;
+  ServicePods service_pods_{*this, kSpacing,
+                            std::bind_front(&EndpointsController::record_change, this)};
   CachedResource<corev1::Endpoints> endpoints_ = resource<corev1::Endpoints>();
   CachedResource<EndpointSlice> slices_ = resource<EndpointSlice>();
   metrics::Counter& examined_ = examined_objects(context_.env, "endpoints");

@@ -17,16 +17,18 @@ bool endpoints_unchanged(corev1::Pod a, corev1::Pod b) {
 
 }  // namespace
 
-ServicePods::ServicePods(LoopController& loop, Changed changed)
+ServicePods::ServicePods(LoopController& loop, int spacing, Changed changed)
     : services_(loop.reconciles<corev1::Service>()),
       pods_(loop.resource<corev1::Pod>()),
       loop_(loop),
+      spacing_(spacing),
       changed_(std::move(changed)) {
   index_by_label(pods_);
   services_.add_index(kByLabel, [](corev1::Service service) {
     return label_keys(service.ns(), service.spec().selector());
   });
   loop.on_change(services_, [this](const auto& previous, const auto& current) {
+    if (!current) due_.erase(previous->key());
     changed_((current ? current : previous)->key(), api::absent<corev1::Pod>());
   });
   loop.on_change(pods_, [this](const auto& previous, const auto& current) {
@@ -51,9 +53,12 @@ void ServicePods::enqueue_services_of(corev1::Pod pod) {
 
 // Each write of a slice or an Endpoints object costs as much as hundreds of changes, here and in
 // every Service proxy.
-void ServicePods::enqueue(const NamespacedName& service) const {
+void ServicePods::enqueue(const NamespacedName& service) {
   // Cap the delay, because traffic may reach a dead pod until it ends.
   constexpr Duration kMax = 1s;
+  const TimePoint now = loop_.context().env.clock->now();
+  const auto last = due_.find(service);
+  if (last != due_.end() && last->second > now) return loop_.enqueue(service, last->second - now);
   std::optional<std::size_t> pods;
   const auto object = services_.get(service);
   constexpr std::size_t kMaxLabels = 64;  // estimating the pods must not cost more than it saves
@@ -61,7 +66,12 @@ void ServicePods::enqueue(const NamespacedName& service) const {
   for (const std::string& label : label_keys(service.ns, object->spec().selector())) {
     pods = std::min(pods.value_or(SIZE_MAX), pods_.count_by_index(kByLabel, label));
   }
-  loop_.enqueue(service, std::min(kMax, batch_period(pods.value_or(0))));
+  const Duration period = std::min(kMax, batch_period(pods.value_or(0)));
+  if (period == Duration::zero()) return loop_.enqueue(service);
+  TimePoint due = now + period;
+  if (last != due_.end()) due = std::max(due, last->second + std::min(kMax, spacing_ * period));
+  due_.insert_or_assign(service, due);
+  loop_.enqueue(service, due - now);
 }
 
 std::vector<NamespacedName> ServicePods::services_of(corev1::Pod pod) const {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 
 #include "controller.hpp"
 #include "objects.hpp"
@@ -16,9 +17,10 @@ class ServicePods {
   // Called with a Service's key when a change is seen, before any batching delay. `pod` is the
   // changed pod, or unset if the Service changed.
   using Changed = std::function<void(const NamespacedName& service, corev1::Pod pod)>;
-  ServicePods(LoopController& loop, Changed changed);
+  // While a Service's pods keep changing, it is reconciled once in `spacing` batch periods.
+  ServicePods(LoopController& loop, int spacing, Changed changed);
   // Enqueues a Service after a delay that grows with its pods, to batch their changes.
-  void enqueue(const NamespacedName& service) const;
+  void enqueue(const NamespacedName& service);
 
   // The Services that select `pod`.
   std::vector<NamespacedName> services_of(corev1::Pod pod) const;
@@ -35,7 +37,9 @@ class ServicePods {
   CachedResource<corev1::Service> services_;
   CachedResource<corev1::Pod> pods_;
   LoopController& loop_;
+  int spacing_;
   Changed changed_;
+  std::map<NamespacedName, TimePoint> due_;  // the latest batch of each large Service
 };
 
 }  // namespace skiff::controllers

@@ -131,6 +131,35 @@ TEST_CASE("PodGC deletes only the excess from namespaces that hold equally much"
   CHECK(c.api.all(resources::kPods).size() == 64);
 }
 
+TEST_CASE("a large Service shows a single change soon, and continuous changes in few writes") {
+  Cluster c;
+  c.create(resources::kNodes, "metadata: {name: node}");
+  c.create(resources::kServices.in("a"),
+           "{metadata: {name: web}, spec: {selector: {app: web}, ipFamilies: [IPv4], clusterIP: "
+           "10.43.0.9, ports: [{port: 80}]}}");
+  for (int i = 0; i < 250; ++i) {
+    c.create(kPods, fmt::format("{{metadata: {{name: web-{}, labels: {{app: web}}}}, spec: "
+                                "{{nodeName: node}}, status: {{podIP: 10.42.0.{}}}}}",
+                                i, i));
+  }
+  const test::Manager manager(c.loop, c.api, {"endpoints"});
+  c.loop.run(5s);
+  const auto ready_addresses = [&] {
+    const ObjectPtr endpoints = c.api.find(resources::kEndpoints.at("a", "web"));
+    return corev1::Endpoints(endpoints->root()).subsets()[0].addresses().size();
+  };
+  std::set<std::size_t> states;
+  for (int i = 0; i < 100; ++i) {
+    c.patch(pod(i).sub("status"), "status: {conditions: [{type: Ready, status: 'True'}]}");
+    c.loop.run(11ms);
+    states.insert(ready_addresses());
+  }
+  CHECK(*states.begin() == 1);
+  CHECK(states.size() == 5);
+  c.loop.run(250ms);
+  CHECK(ready_addresses() == 100);
+}
+
 TEST_CASE("the PVC binder does not examine bound volumes") {
   Cluster c;
   for (int i = 0; i < 100; ++i) c.create_volume(i, "claimRef: {namespace: b, name: other}");
