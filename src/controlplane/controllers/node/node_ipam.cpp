@@ -1,4 +1,6 @@
 // The node IPAM controller: allocates each node's pod CIDR once; one per family with dual-stack.
+#include <ranges>
+
 #include "controller.hpp"
 #include "node/node_ipam_plan.hpp"
 #include "pod_index.hpp"
@@ -56,6 +58,14 @@ auto node_age_order(const Ptr<corev1::Node>& node) {
   return std::pair(created_at(*node), node->name());
 }
 
+// Parses each time once, instead of in every comparison.
+std::vector<Ptr<corev1::Node>> oldest_first(std::vector<Ptr<corev1::Node>> nodes) {
+  std::map<decltype(node_age_order(nodes[0])), Ptr<corev1::Node>> by_age;
+  for (const Ptr<corev1::Node>& node : nodes) by_age.emplace(node_age_order(node), node);
+  std::ranges::move(by_age | std::views::values, nodes.begin());
+  return nodes;
+}
+
 Write pod_cidr_patch(corev1::Node node, const Ranges& ranges) {
   Write write;
   const auto spec = api::edit<corev1::Node>(write.object).spec();
@@ -80,7 +90,9 @@ class NodeIpamController final : public LoopController {
       return block_keys(families, occupied_ranges(node));
     });
     on_change(nodes_, [this](const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current) {
-      if (!current || lacks_pod_cidr(*previous) != lacks_pod_cidr(*current)) enqueue(kAllNodes);
+      // Once the cluster CIDR is exhausted, each reconcile goes through all the nodes that wait.
+      if (!current || lacks_pod_cidr(*previous) != lacks_pod_cidr(*current))
+        enqueue(kAllNodes, batch_period(nodes_.count_by_index(kByPodCidr, kLacksPodCidr)));
       if (previous->spec().pod_cidrs().empty()) report_conflicts(current);
     });
   }
@@ -159,8 +171,8 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
   });
   reserved_.clear();
   for (const auto& entry : assigned_) reserved_.insert(entry.second.begin(), entry.second.end());
-  std::vector<Ptr<corev1::Node>> nodes = nodes_.by_index(kByPodCidr, kLacksPodCidr), served;
-  std::ranges::sort(nodes, {}, node_age_order);
+  const auto nodes = oldest_first(nodes_.by_index(kByPodCidr, kLacksPodCidr));
+  std::vector<Ptr<corev1::Node>> served;
   std::vector<Write> writes;
   for (const Ptr<corev1::Node>& node : nodes) {
     const bool is_new = !assigned_.contains(node->name());
