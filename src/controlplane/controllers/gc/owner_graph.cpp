@@ -117,6 +117,7 @@ GcCandidates OwnerGraph::put(GraphNode node) {
   const std::string uid = node.uid;
   const auto [it, added] = nodes_.try_emplace(uid);
   if (added) ++counts_[node.resource];
+  if (it->second == node) return out;
   const GraphNode old = std::exchange(it->second, std::move(node));
   const GraphNode& now = it->second;
   const auto blocks_by_uid = [](const GraphNode& of) {

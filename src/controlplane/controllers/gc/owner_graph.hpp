@@ -22,6 +22,7 @@ struct OwnerEdge {
   std::string uid;
   bool blocks = false;         // blockOwnerDeletion
   std::uint32_t location = 0;  // see owner_location()
+  bool operator==(const OwnerEdge&) const = default;
 };
 
 // A hash of where a dependent in `ns` looks for its owner. A UID that was found in one place says
@@ -39,6 +40,7 @@ struct GraphNode {
 
   static GraphNode from(std::uint16_t resource, api::metav1::PartialObjectMetadata object);
   bool needed() const { return !owners.empty() || foreground || orphaning; }
+  bool operator==(const GraphNode&) const = default;
 };
 
 // A work item for the garbage collector.
