@@ -87,8 +87,10 @@ Task<Result<Written>> write_result(Core* core, const Target* target, const Plan*
     item = served_item(served, item);
   } else {
     if (!item) item = uncommitted_item(*plan->op);
+    // It was just encoded. A removal repeats the stored bytes.
+    if (served.custom || !plan->removed)
+      std::atomic_ref(item->intact).store(true, std::memory_order_relaxed);
     if (served.custom) {
-      std::atomic_ref(item->intact).store(true, std::memory_order_relaxed);  // it was just encoded
       SKIFF_CO_CHECK(
           co_await from_storage({core->admission}, target->resource, std::span(&item, 1)));
     }

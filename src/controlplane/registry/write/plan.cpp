@@ -160,6 +160,12 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
   return problems;
 }
 
+// The JSON of the spec, if `doc` shares that with `old`, which may be null. Otherwise "".
+std::string_view shared_spec(const Value& doc, const api::Object* old) {
+  const bool shared = old != nullptr && api::is_same_object(doc["spec"], old->root()["spec"]);
+  return shared ? scan::find(old->json(), {"spec"}) : "";
+}
+
 // Decodes the Binding, Eviction or TokenRequest of a POST.
 Result<void> decode_subresource_request(Write& write, const WriteContext& context) {
   const Target& t = write.target;
@@ -291,15 +297,15 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
 }
 
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc) {
-  return put_op(resource, item.key, doc, managed_fields_of(item), item.modified);
+  const ObjectPtr old = scan::held_object(item);
+  return put_op(resource, item.key, doc, old ? old->managed_fields() : managed_fields_of(item),
+                item.modified, shared_spec(doc, old.get()));
 }
 
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
   store::Op op;
-  const bool same_spec = plan.replaces && plan.decoded &&
-                         api::is_same_object(plan.document["spec"], plan.decoded->root()["spec"]);
   SKIFF_CHECK(offload([&] {
-    const std::string_view spec = same_spec ? scan::find(plan.decoded->json(), {"spec"}) : "";
+    const std::string_view spec = shared_spec(plan.document, plan.decoded.get());
     // Later updates copy the document, so it must stay well below their limit.
     if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
     const std::string_view managed_fields =
