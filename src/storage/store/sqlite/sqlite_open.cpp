@@ -199,9 +199,10 @@ Result<void> SqliteFile::prepare() {
       {&write_metadata_,
        "UPDATE mark SET compacted=?1, ceiling=?2, clean=?3, moved=?4, history_bytes=?5, open=?6"
        " WHERE id=1"},
+      // `time` follows the value, whose pages are read to reach it. A new key does not need it.
       {&tail_,
-       "SELECT revision, previous, time, flags FROM records WHERE revision>?1"
-       " ORDER BY revision LIMIT ?2"},
+       "SELECT revision, previous, iif(previous OR flags&1, time, 0), flags FROM records"
+       " WHERE revision>?1 ORDER BY revision LIMIT ?2"},
       // Volatile records have no history.
       {&superseded_,
        "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
