@@ -4,7 +4,7 @@
 #pragma once
 
 #include <cstdint>
-#include <deque>
+#include <list>
 #include <vector>
 
 namespace skiff::apiserver {
@@ -44,9 +44,9 @@ class FairQueues {
 
  private:
   struct Queue {
-    std::deque<QueuedRequest*> waiting;
-    std::int64_t start = 0;  // virtual time at which its next request begins
-    std::int64_t seats = 0;  // seats of the queued requests
+    std::list<QueuedRequest*> waiting;  // an empty deque would take 600 bytes
+    std::int64_t start = 0;             // virtual time at which its next request begins
+    std::int64_t seats = 0;             // seats of the queued requests
   };
   std::size_t next_queue() const;
 
