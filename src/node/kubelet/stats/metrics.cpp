@@ -129,7 +129,7 @@ std::map<std::string, runtime::SandboxConfig> ready_sandboxes(runtime::Runtime& 
 
 Task<std::string> StatsProvider::resource_metrics() {
   Exposition out;
-  const auto containers = co_await runtime_.container_stats("", runtime::LayerSizes::omitted);
+  const auto containers = co_await measure_containers(nullptr);
   const auto pods = ready_sandboxes(runtime_);
   for (const auto& pod : pods) {
     const auto usage = co_await runtime_.sandbox_stats(pod.first);
@@ -164,7 +164,8 @@ Task<std::string> StatsProvider::resource_metrics() {
 
 Task<std::string> StatsProvider::cadvisor_metrics() {
   Exposition out;
-  const auto containers = co_await runtime_.container_stats("", runtime::LayerSizes::measured);
+  const auto sizes = file_sizes();
+  const auto containers = co_await measure_containers(sizes.get());
   const auto pods = ready_sandboxes(runtime_);
   PodNetworks networks = co_await measure_pod_networks();
   for (const auto& pod : pods) {

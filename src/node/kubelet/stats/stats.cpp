@@ -113,6 +113,32 @@ std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, const runti
   return last.rate;
 }
 
+std::shared_ptr<StatsProvider::FileSizes> StatsProvider::file_sizes() {
+  const TimePoint now = env_.clock->now();
+  if (file_sizes_ && now < file_sizes_->expires) return file_sizes_;
+  const Duration lifetime = std::min<Duration>(1min, 1s * std::ssize(pods_()));
+  return file_sizes_ = std::make_shared<FileSizes>(env_.clock->wall(), now + lifetime);
+}
+
+Task<Result<std::vector<ContainerUsage>>> StatsProvider::measure_containers(FileSizes* sizes) {
+  using runtime::LayerSizes;
+  const bool all = sizes != nullptr && sizes->layers.empty();
+  auto containers =
+      co_await runtime_.container_stats("", all ? LayerSizes::measured : LayerSizes::omitted);
+  if (!containers || sizes == nullptr) co_return containers;
+  for (ContainerUsage& c : *containers) {
+    if (all) sizes->layers[c.container_id] = c.writable_layer_bytes;
+    if (!sizes->layers.contains(c.container_id)) {
+      const auto pod = co_await runtime_.container_stats(c.sandbox_id, LayerSizes::measured);
+      if (!pod) continue;
+      for (const ContainerUsage& one : *pod)
+        sizes->layers[one.container_id] = one.writable_layer_bytes;
+    }
+    c.writable_layer_bytes = sizes->layers[c.container_id];
+  }
+  co_return containers;
+}
+
 void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> out,
                                         const runtime::ContainerUsage& usage) {
   const auto status = runtime_.container_status(usage.container_id);
@@ -191,10 +217,9 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
 Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
                                         bool only_cpu_and_memory) {
   Document<statsapi::Summary>& out = *summary;
-  const auto layers =
-      only_cpu_and_memory ? runtime::LayerSizes::omitted : runtime::LayerSizes::measured;
+  const auto sizes = only_cpu_and_memory ? nullptr : file_sizes();
   std::map<std::string, std::vector<ContainerUsage>> containers;  // by sandbox
-  if (auto all = co_await runtime_.container_stats("", layers)) {
+  if (auto all = co_await measure_containers(sizes.get())) {
     for (ContainerUsage& c : *all) containers[c.sandbox_id].push_back(std::move(c));
   }
   const WallTime at = env_.clock->wall();
@@ -221,7 +246,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
       const auto container = pod.containers().add();
       set_container_stats(container, c);
       if (only_cpu_and_memory) continue;
-      set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer_bytes, c.usage.at);
+      set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer_bytes, sizes->at);
     }
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {
@@ -243,9 +268,13 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
     }
     const PodPtr spec = specs[sandbox.config.uid];
     if (!spec) continue;
-    // The next request gets the result of a slow scan.
-    const Result<PodStorageUsage> files = co_await scan_pod_storage(scans_, options_, spec, 2s);
-    if (files) set_file_stats(pod, *files, host, at);
+    if (!sizes->pods.contains(id)) {
+      // The next request gets the result of a slow scan.
+      Result<PodStorageUsage> files = co_await scan_pod_storage(scans_, options_, spec, 2s);
+      if (!files) continue;
+      sizes->pods[id] = std::move(*files);
+    }
+    set_file_stats(pod, sizes->pods[id], host, sizes->at);
   }
   all_pods.cpu_nanoseconds = pods_cpu_;
   const auto limit = limits_of_all_pods(options_).memory_limit_bytes;

@@ -11,6 +11,7 @@
 
 #include "common/api_types.hpp"
 #include "common/node_usage.hpp"
+#include "eviction/storage_limits.hpp"
 #include "node/pressure.hpp"
 #include "skiff/api/editors/kubeletstats.hpp"
 #include "skiff/lib/base/clock.hpp"
@@ -73,6 +74,18 @@ class StatsProvider {
     std::uint64_t rate = 0;     // nanoseconds a second, as last measured
     std::uint64_t counted = 0;  // a sandbox's share of pods_cpu_
   };
+  // Walking the pods' files costs more than the rest of a scrape. As upstream, their sizes are up
+  // to a minute old.
+  struct FileSizes {
+    WallTime at{};
+    TimePoint expires{};
+    std::map<std::string, std::uint64_t> layers;  // by container
+    std::map<std::string, PodStorageUsage> pods;  // by sandbox
+  };
+  // Returns those that have not expired. A scrape adds what it misses.
+  std::shared_ptr<FileSizes> file_sizes();
+  // The running containers. Without `sizes`, those of their writable layers are 0.
+  Task<Result<std::vector<runtime::ContainerUsage>>> measure_containers(FileSizes* sizes);
   // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t update_cpu_rate(const std::string& key, const runtime::Usage& usage);
   // Also adds their sum, as the system container "pods".
@@ -96,6 +109,7 @@ class StatsProvider {
   VolumeManager& volumes_;
   ListPods pods_;
   IsolatedCalls scans_{env_, kVolumeResultRetention};
+  std::shared_ptr<FileSizes> file_sizes_;
   WallTime started_at_;
   std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
   std::uint64_t node_cpu_ = 0;             // the sum of its increases

@@ -18,12 +18,15 @@ struct MeasuredRuntime final : builders::FakeRuntime {
       std::string, runtime::LayerSizes layers) override {
     last_layers = layers;
     std::vector<runtime::ContainerUsage> out;
-    for (const auto& sandbox : listed) out.push_back({"c1", sandbox.id, "a", usage});
+    const std::uint64_t bytes = layers == runtime::LayerSizes::measured ? layer_bytes : 0;
+    for (const auto& sandbox : listed) out.push_back({container, sandbox.id, "a", usage, bytes});
     co_return out;
   }
 
   std::vector<runtime::SandboxStatus> listed;
   runtime::Usage usage;
+  std::string container = "c1";
+  std::uint64_t layer_bytes = 0;
   runtime::LayerSizes last_layers{};
 };
 
@@ -67,6 +70,29 @@ TEST_CASE("the summary has system containers, stalls, logs and volumes") {
   const auto system = read().node().system_containers();
   CHECK(find_named(system, "kubelet").memory().rss_bytes() > 0);
   CHECK(find_named(system, "pods").cpu().usage_core_nano_seconds() == 70);
+}
+
+TEST_CASE("with many pods, the sizes of files are up to a minute old, and the usage is current") {
+  builders::Node node("{containers: [{name: a, " + builders::kDemo + "}]}");
+  node.start();
+  MeasuredRuntime measured(node.loop.env);
+  measured.listed.push_back(node.runtime.sandboxes.begin()->second);
+  StatsProvider stats(node.loop.env, node.options, measured, node.images, node.volumes,
+                      [&] { return std::vector<PodPtr>(100, node.worker->pod()); });
+  Value value;
+  const auto size_after_writing = [&](std::uint64_t bytes, Duration then) {
+    measured.layer_bytes = measured.usage.memory_usage = bytes;
+    node.tasks.group.spawn("summary", summarize(&stats, &value));
+    node.loop.run(then);
+    const auto container = statsapi::Summary(value).pods()[0].containers()[0];
+    CHECK(std::cmp_equal(container.memory().usage_bytes(), bytes));
+    return container.rootfs().used_bytes();
+  };
+  CHECK(size_after_writing(1, 20s) == 1);
+  CHECK(size_after_writing(2, 20s) == 1);
+  measured.container = "restarted";
+  CHECK(size_after_writing(3, 21s) == 3);
+  CHECK(size_after_writing(4, 1s) == 4);
 }
 
 TEST_CASE("only OOM kills for the whole machine are reported") {
