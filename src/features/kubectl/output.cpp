@@ -239,15 +239,21 @@ std::string format_table(std::vector<Row> rows, std::vector<std::size_t>* saved_
 
 bool prints_documents(const std::string& format) { return !format.empty() && format != "wide"; }
 
-std::string go_json(const Value& value, int indent) {
+std::string go_json(Value value, int indent) {
   constexpr std::pair<std::string_view, std::string_view> kEscapes[] = {{"<", "\\u003c"},
                                                                         {">", "\\u003e"},
                                                                         {"&", "\\u0026"},
                                                                         {"\u2028", "\\u2028"},
                                                                         {"\u2029", "\\u2029"}};
-  const std::string json = api::to_json(api::with_sorted_keys(value), indent);
+  const std::string json = api::to_json(api::with_sorted_keys(std::move(value)), indent);
+  const auto may_escape = [](char c) { return c == '<' || c == '>' || c == '&' || c == '\xE2'; };
   std::string out;
+  out.reserve(json.size() + 1);
   for (std::string_view rest = json; !rest.empty();) {
+    const std::string_view plain(rest.begin(), std::ranges::find_if(rest, may_escape));
+    out += plain;
+    rest.remove_prefix(plain.size());
+    if (rest.empty()) break;
     const auto* escape =
         std::ranges::find_if(kEscapes, [&](const auto& e) { return rest.starts_with(e.first); });
     const bool found = escape != std::end(kEscapes);
@@ -291,14 +297,13 @@ Result<std::string> execute_jsonpath(const std::string& text, const Value& docum
   return out;
 }
 
-Result<std::string> render(const std::string& format, const Value& given, bool show_managed_fields,
+Result<std::string> render(const std::string& format, Value document, bool show_managed_fields,
                            bool headers) {
-  Value document = given;
   if (!show_managed_fields && lists_verb("json yaml kyaml", format)) drop_managed_fields(document);
   const std::size_t equals = format.find('=');
   const std::string name = format.substr(0, equals);
   const std::string argument = equals == std::string::npos ? "" : format.substr(equals + 1);
-  if (name == "json") return go_json(document, 4) + "\n";
+  if (name == "json") return go_json(std::move(document), 4) + "\n";
   if (name == "yaml") return api::to_yaml(document);
   if (name == "kyaml") return to_kyaml(document);
   if (name == "name") {

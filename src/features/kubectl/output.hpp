@@ -26,11 +26,11 @@ Result<std::string> resolve_format(const std::string& output, const std::string&
 // Formats `document` (an object, or a List) as json, yaml, kyaml, name, jsonpath=TEMPLATE,
 // go-template=TEMPLATE or custom-columns=NAME:PATH,... JSON and YAML omit managedFields unless
 // `show_managed_fields`. Fails with bad_request and kubectl's message for an unknown format.
-Result<std::string> render(const std::string& format, const api::Value& document,
+Result<std::string> render(const std::string& format, api::Value document,
                            bool show_managed_fields = false, bool headers = true);
 
 // JSON as Go writes maps: with sorted members and escaped HTML characters.
-std::string go_json(const api::Value& value, int indent = 0);
+std::string go_json(api::Value value, int indent = 0);
 
 // kubectl's templates (documentation, "JSONPath Support"): text, {.paths}, {range}...{end}.
 Result<std::string> execute_jsonpath(const std::string& text, const api::Value& document);

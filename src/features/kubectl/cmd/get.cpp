@@ -108,15 +108,30 @@ bool natural_less(const Value& a, const Value& b) {
 Result<void> sort_by(const std::optional<api::JsonPath>& path, std::vector<Value>& all,
                      bool table_rows) {
   if (!path || all.empty()) return {};
-  const auto key = [&](const Value& v) {
-    const auto found = path->find(table_rows ? api::metav1::TableRow(v).object() : v);
-    return found.empty() ? Value() : *found.front();
+  struct Keyed {
+    Value key;
+    Value item;
   };
-  if (std::ranges::all_of(all, &Value::is_null, key))
+  std::vector<Keyed> keyed;
+  for (Value& item : all) {
+    const auto found = path->find(table_rows ? api::metav1::TableRow(item).object() : item);
+    Value key = found.empty() ? Value() : *found.front();
+    keyed.push_back({std::move(key), std::move(item)});
+  }
+  if (std::ranges::all_of(keyed, &Value::is_null, &Keyed::key))
     return bad_request("no object has the field of --sort-by");
-  std::stable_sort(all.begin(), all.end(),
-                   [&](const Value& a, const Value& b) { return natural_less(key(a), key(b)); });
+  std::ranges::stable_sort(keyed, natural_less, &Keyed::key);
+  std::ranges::transform(keyed, all.begin(), [](Keyed& one) { return std::move(one.item); });
   return {};
+}
+
+// Moves the rows of a table, or the items of a list, to the end of `out`.
+void move_elements(Value& document, std::vector<Value>& out) {
+  const auto move_all = [&](auto list) {
+    for (const auto element : list.items()) out.push_back(std::move(element.json()));
+  };
+  if (Table(document).kind() == "Table") return move_all(api::edit<Table>(document).rows());
+  move_all(api::edit<api::metav1::PartialObjectMetadataList>(document).items());
 }
 
 // An object, or all pages of a list as one document.
@@ -127,8 +142,8 @@ Task<Result<Value>> fetch(Session* s, NamedResource named, std::string accept) {
   SKIFF_CO_TRY(Value all, co_await s->get(path + query_of(s->request, ""), accept));
   const char* const list = Table(all).kind() == "Table" ? "rows" : "items";
   for (std::string next = Table(all).metadata().continue_(); !next.empty();) {
-    SKIFF_CO_TRY(const Value page, co_await s->get(path + query_of(s->request, next), accept));
-    for (const Value& item : page[list].items()) all.member(list).push_back(item);
+    SKIFF_CO_TRY(Value page, co_await s->get(path + query_of(s->request, next), accept));
+    if (!page[list].items().empty()) move_elements(page, all.member(list).mutable_items());
     next = Table(page).metadata().continue_();
   }
   co_return all;
@@ -151,11 +166,10 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       continue;
     }
     const std::string version = api::metav1::TypeMeta(*document).api_version();
-    for (const auto listed : api::metav1::PartialObjectMetadataList(*document).items()) {
-      Value item = listed.json();
+    const std::size_t earlier = items.size();
+    move_elements(*document, items);
+    for (Value& item : std::span(items).subspan(earlier))
       api::edit<api::metav1::TypeMeta>(item).set_api_version(version).set_kind(n.resource->kind);
-      items.push_back(std::move(item));
-    }
   }
   SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, items, false));
   const bool single_object = names.size() == 1 && names[0].name;
@@ -172,7 +186,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
     list.metadata().set_resource_version("");
   }
   SKIFF_CO_TRY(const std::string text,
-               render(s->request.output, output, s->request.options.show_managed_fields,
+               render(s->request.output, std::move(output), s->request.options.show_managed_fields,
                       !s->request.no_headers));
   write_data(text);
   co_return 0;
@@ -250,7 +264,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
   };
   std::vector<Section> sections;
   for (const NamedResource& n : names) {
-    const Result<Value> table = co_await fetch(s, n, kAcceptTable);
+    Result<Value> table = co_await fetch(s, n, kAcceptTable);
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
       if (names.size() == 1) co_return table.error();
@@ -264,15 +278,17 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
     if (sections.empty() || sections.back().resource != n.resource)
-      sections.push_back({n.resource, *table});
-    for (const auto row : Table(*table).rows()) sections.back().rows.push_back(row.json());
+      sections.push_back({n.resource, Value()});
+    Section& section = sections.back();
+    move_elements(*table, section.rows);
+    if (section.table.is_null()) section.table = std::move(*table);
   }
   const bool show_kind = types.size() > 1 || s->request.options.show_kind;
   const bool headers = !s->request.no_headers;
   for (auto& [resource, table, rows] : sections) {
     SKIFF_CO_CHECK(sort_by(s->request.options.sort_by, rows, true));
-    const Value sorted = Value::array(std::move(rows));
-    api::edit<Table>(table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
+    using Rows = api::Document<api::ListView<api::metav1::TableRow>>;
+    api::edit<Table>(table).set_rows(Rows(Value::array(std::move(rows))));
     if (out.tables++ > 0 && headers) print_out("\n");
     const std::string prefix = show_kind ? display_name(*resource, "") : "";
     out.widths.clear();

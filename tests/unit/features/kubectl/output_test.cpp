@@ -75,6 +75,10 @@ TEST_CASE("JSONPath templates and custom columns") {
   CHECK(rendered("xml").starts_with("error: unable to match a printer"));
 }
 
+TEST_CASE("JSON has Go's escapes, and no others") {
+  CHECK(go_json("<\u20ac\u2028a\u2029&") == "\"\\u003c\u20ac\\u2028a\\u2029\\u0026\"");
+}
+
 TEST_CASE("an error shows each of its causes once") {
   Error error = invalid("denied: too long");
   CHECK(error_line(error) == "Error from server (Invalid): denied: too long");
