@@ -205,7 +205,7 @@ Value document_for_create(const Resource& r, const Value& earlier) {
 }
 
 bool equal_in_restorable_fields(const Resource& r, const Value& earlier, const Value& live) {
-  return restorable_fields(r, earlier) == restorable_fields(r, live);
+  return earlier == live || restorable_fields(r, earlier) == restorable_fields(r, live);
 }
 
 namespace {

@@ -88,14 +88,16 @@ Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t r
     if (scope == UndoScope::everything) ref.ns.clear();
     std::string path = client::path_of(ref);
     if (revision > 0) path += exact_revision_query(revision);
-    const Result<api::Value> list = co_await read_document(s, std::move(path));
+    Result<api::Value> list = co_await read_document(s, std::move(path));
     if (!list) {
       out.unreadable.push_back(qualified_plural(*resource));
       if (!out.error) out.error = list.error();
       continue;
     }
-    for (const auto item : api::metav1::PartialObjectMetadataList(*list).items()) {
-      ResourceObject d{resource, item.json()};
+    if (list->is_null()) continue;
+    for (const auto item :
+         api::edit<api::metav1::PartialObjectMetadataList>(*list).items().items()) {
+      ResourceObject d{resource, std::move(item.json())};
       const auto type = api::edit<api::metav1::TypeMeta>(d.object);
       type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(resource->kind);
       out.objects.push_back(std::move(d));
