@@ -7,7 +7,7 @@
 namespace skiff::api {
 
 // Returns a copy of `value` that shares those of its JSON objects that are parts of an
-// Object::root(), in constant time for each, and keeps that whole document alive. Any non-const
+// Object::root(), in constant time for each, and may keep that whole document alive. Any non-const
 // access to a shared object first replaces it by a copy of its own, one level deep. References and
 // views into that object which were taken before do not follow: they keep showing the original.
 //
