@@ -5,8 +5,10 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <cstdio>
 #include <vector>
 
+#include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/system.hpp"
 
@@ -33,6 +35,19 @@ std::span<std::byte> main_heap() noexcept {
 bool huge_pages_allowed() {
   const std::string modes = huge_page_setting("enabled");
   return !modes.empty() && modes.find("[never]") == std::string::npos;
+}
+
+void avoid_huge_pages() {
+  // Each line is "BEGIN-END PERMISSIONS OFFSET DEVICE INODE PATH" (proc_pid_maps(5)).
+  for (const auto& line :
+       split_nonempty<std::string>(files::read_or_empty("/proc/self/maps"), "\n")) {
+    void *begin = nullptr, *end = nullptr;
+    if (!line.contains(" rw-p 00000000 00:00 0 ") ||
+        std::sscanf(line.c_str(), "%p-%p", &begin, &end) != 2)
+      continue;
+    const auto size = static_cast<std::byte*>(end) - static_cast<std::byte*>(begin);
+    ::madvise(begin, static_cast<std::size_t>(size), MADV_NOHUGEPAGE);
+  }
 }
 
 void collapse_resident_pages(std::span<std::byte> memory) {

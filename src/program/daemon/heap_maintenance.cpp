@@ -11,6 +11,9 @@
 
 namespace skiff::daemon {
 
+// Up to this size of the main heap, a huge page costs more memory than it saves time.
+constexpr std::size_t kSmallHeapBytes = 32U << 20U;
+
 Task<void> trim_memory(Clock* clock) {
   constexpr Duration kPeriod = 5s;
   // By then, SQLite has freed its cache, and the store has paged out what the work left unused.
@@ -24,6 +27,7 @@ Task<void> trim_memory(Clock* clock) {
   co_await clock->sleep_for(kPeriod);
   for (bool work_ended = true, follows_work = false, was_busy = false;;) {
     const TimePoint began = clock->now();
+    if (sys::main_heap().size() <= kSmallHeapBytes) sys::avoid_huge_pages();
     release_free_memory();
     // Trimming takes longer on a large heap, so the pauses grow with it.
     const Duration took = clock->now() - began;
@@ -56,7 +60,8 @@ Task<void> use_huge_pages(Env env) {
     if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults &&
         memory_pressure() < Pressure::high) {
       before = usage;
-      co_await env.blocking->run([heap] { sys::collapse_resident_pages(heap); });
+      const std::span<std::byte> rest = heap.subspan(kSmallHeapBytes);
+      co_await env.blocking->run([rest] { sys::collapse_resident_pages(rest); });
     }
     co_await env.clock->sleep_for(large ? 1s : 10s);
   }

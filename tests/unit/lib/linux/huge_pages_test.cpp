@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <catch2/catch_test_macros.hpp>
+#include <cstdio>
 #include <fstream>
 #include <memory>
 #include <vector>
@@ -62,6 +63,22 @@ TEST_CASE("only completely resident memory is collapsed into huge pages") {
   CHECK(bytes_of("AnonHugePages") == expected);
   CHECK(resident_pages(all, kPage) == all.size() / kPage - 1);
   CHECK(std::ranges::count(all, std::byte{7}) == std::ssize(all.subspan(kPage)));
+}
+
+TEST_CASE("the kernel is told to keep the heap in small pages") {
+  if (!sys::huge_pages_allowed()) SKIP("needs transparent huge pages");
+  const auto block = std::make_unique<char[]>(1000);
+  sys::avoid_huge_pages();
+  std::ifstream smaps("/proc/self/smaps");
+  bool has_block = false;
+  std::string flags;
+  for (std::string line; std::getline(smaps, line);) {
+    void *begin = nullptr, *end = nullptr;
+    if (std::sscanf(line.c_str(), "%p-%p", &begin, &end) == 2)
+      has_block = begin <= block.get() && block.get() < end;
+    if (has_block && line.starts_with("VmFlags:")) flags = line;
+  }
+  CHECK(flags.contains(" nh"));
 }
 
 }  // namespace huge_pages_test
