@@ -20,9 +20,7 @@ BUILD = ROOT / "build"
 OUTPUT = pathlib.Path("optimized")
 BINARY, PROFILE, MERGED = OUTPUT / "skiff", OUTPUT / "skiff.profile", OUTPUT / "merged.profdata"
 INPUTS = OUTPUT / "inputs.sha256"
-MODULES = re.compile(
-    r"CMakeFiles/skiff_(base|http|api|store|client|registry|apiserver|scheduler|controllers)\.dir/(unity|src)/"
-)
+MODULES = re.compile(r"CMakeFiles/skiff_(base|http|api|store|client|registry|apiserver)\.dir/(unity|src)/")
 WORKLOADS = (
     "training.py",
     "upstream_bench.py --skiff-only --scale 0.2 configmaps pods get list events nodes scheduling",
