@@ -17,7 +17,7 @@ endif()
 if(NOT CMAKE_C_COMPILER AND NOT DEFINED ENV{CC} AND "$ENV{CXX};${CMAKE_CXX_COMPILER}" MATCHES "([^; ]*clang)\\+\\+(-[0-9]+)?;?$")
   set(ENV{CC} ${CMAKE_MATCH_1}${CMAKE_MATCH_2})
 endif()
-project(skiff VERSION 0.2.0 LANGUAGES C CXX)
+project(skiff VERSION 0.3.0 LANGUAGES C CXX)
 include(cmake/check_compiler.cmake)
 
 option(SKIFF_STATIC "Link one fully static, stripped executable" OFF)

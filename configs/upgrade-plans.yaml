@@ -6,7 +6,7 @@ metadata:
   name: skiff-servers
   namespace: system-upgrade
 spec:
-  version: 0.2.0
+  version: 0.3.0
   concurrency: 1  # the other servers keep the quorum
   nodeSelector:
     matchExpressions:
@@ -24,7 +24,7 @@ metadata:
   name: skiff-agents
   namespace: system-upgrade
 spec:
-  version: 0.2.0
+  version: 0.3.0
   concurrency: 5
   nodeSelector:
     matchExpressions:
