@@ -7,7 +7,6 @@
 
 #include <algorithm>
 #include <array>
-#include <boost/asio/write.hpp>
 #include <cerrno>
 #include <csignal>
 #include <mutex>
@@ -21,15 +20,32 @@ namespace {
 // A step takes this much from the sender. The minimum is what a stalled connection may hold.
 constexpr std::size_t kMinRelayBytes = 16 * 1024, kMaxRelayBytes = 1024 * 1024;
 
-struct SocketPair {
-  TcpSocket one;
-  TcpSocket other;
-  Shares::Lease lease;
+// Its peer gets a reset unless the stream to it is complete, so that a part does not pass for all.
+struct RelayedSocket {
+  TcpSocket socket;
+  bool complete = false;
+
+  explicit RelayedSocket(TcpSocket connected) : socket(std::move(connected)) {}
+  ~RelayedSocket() { close(); }
 
   void close() {
     boost::system::error_code ignored;
-    one.close(ignored);
-    other.close(ignored);
+    if (!complete) socket.set_option(asio::socket_base::linger(true, 0), ignored);
+    socket.close(ignored);
+  }
+};
+
+struct SocketPair {
+  RelayedSocket one;
+  RelayedSocket other;
+  Shares::Lease lease;
+
+  SocketPair(TcpSocket first, TcpSocket second, Shares::Lease held)
+      : one(std::move(first)), other(std::move(second)), lease(std::move(held)) {}
+
+  void close() {
+    one.close();
+    other.close();
   }
 };
 
@@ -84,24 +100,30 @@ RelayStep splice_step(int from, int to, std::size_t limit) {
   return step;
 }
 
-Task<void> copy_until_eof(std::shared_ptr<SocketPair> pair, TcpSocket* from, TcpSocket* to) {
+Task<void> copy_until_eof(std::shared_ptr<SocketPair> pair, TcpSocket* from, RelayedSocket* to) {
   boost::system::error_code ec;
   for (std::size_t last_bytes = 0; !ec;) {
     co_await from->async_wait(TcpSocket::wait_read, error_into(ec));
     if (ec) break;
-    const std::size_t room =
-        last_bytes < kMinRelayBytes ? 0 : send_buffer_room(to->native_handle());
-    const RelayStep step = splice_step(from->native_handle(), to->native_handle(),
+    const int target = to->socket.native_handle();
+    const std::size_t room = last_bytes < kMinRelayBytes ? 0 : send_buffer_room(target);
+    const RelayStep step = splice_step(from->native_handle(), target,
                                        std::clamp(room, kMinRelayBytes, kMaxRelayBytes));
     if (step.stream == RelayStep::Stream::broken) break;
     if (step.stream == RelayStep::Stream::ended) {
-      to->shutdown(TcpSocket::shutdown_send, ec);
+      to->complete = true;
+      to->socket.shutdown(TcpSocket::shutdown_send, ec);
       co_return;
     }
     last_bytes = step.bytes;
     pair->lease.touch();
-    if (!step.unsent.empty())
-      co_await asio::async_write(*to, asio::buffer(step.unsent), error_into(ec));
+    // The kernel reports a reset once, and then the end of the stream. With async_write(), the
+    // other direction could pass that end on before this one has seen the error.
+    for (std::string_view rest = step.unsent; !rest.empty() && !ec;) {
+      co_await to->socket.async_wait(TcpSocket::wait_write, error_into(ec));
+      if (!ec) rest.remove_prefix(to->socket.write_some(asio::buffer(rest), ec));
+      if (ec == asio::error::would_block) ec.clear();
+    }
   }
   pair->close();  // broken: the other direction ends too
 }
@@ -114,15 +136,13 @@ void relay(TaskGroup& group, TcpSocket one, TcpSocket other, Shares::Lease lease
   for (TcpSocket* socket : {&one, &other}) {
     boost::system::error_code ec;
     socket->set_option(asio::ip::tcp::no_delay(true), ec);
-    if (socket->native_non_blocking()) continue;
-    socket->native_non_blocking(true, ec);
+    socket->non_blocking(true, ec);
     if (ec) return;
   }
-  auto pair =
-      std::make_shared<SocketPair>(SocketPair{std::move(one), std::move(other), std::move(lease)});
+  auto pair = std::make_shared<SocketPair>(std::move(one), std::move(other), std::move(lease));
   pair->lease.on_revoked([sockets = pair.get()] { sockets->close(); });
-  group.spawn("relay", copy_until_eof(pair, &pair->one, &pair->other));
-  group.spawn("relay", copy_until_eof(pair, &pair->other, &pair->one));
+  group.spawn("relay", copy_until_eof(pair, &pair->one.socket, &pair->other));
+  group.spawn("relay", copy_until_eof(pair, &pair->other.socket, &pair->one));
 }
 
 }  // namespace skiff

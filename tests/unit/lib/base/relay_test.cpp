@@ -6,6 +6,7 @@
 #include <boost/asio/ip/address_v4.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <catch2/catch_test_macros.hpp>
+#include <cerrno>
 #include <chrono>
 #include <cstddef>
 #include <functional>
@@ -28,6 +29,7 @@ struct Peer {
   TcpSocket socket;
   std::string received;
   bool ended = false;
+  bool was_reset = false;
 
   // Returns the number of bytes that the kernel took.
   std::size_t send(std::string_view bytes, int flags = 0) {
@@ -39,7 +41,12 @@ struct Peer {
     std::string part(limit, '\0');
     const auto size = ::recv(socket.native_handle(), part.data(), limit, MSG_DONTWAIT);
     if (size > 0) received.append(part, 0, static_cast<std::size_t>(size));
+    was_reset = was_reset || (size < 0 && errno == ECONNRESET);
     ended = size == 0;
+  }
+  void reset() {
+    socket.set_option(TcpSocket::linger(true, 0));
+    socket.close();
   }
 };
 
@@ -82,6 +89,7 @@ class Relays {
       return peer.ended;
     });
   }
+  void stop() { tasks_.cancel(); }
   void run_to_end() {
     run_until([this] { return tasks_.size() == 0; });
   }
@@ -111,7 +119,44 @@ TEST_CASE("a relay passes on a half-close, and keeps the other direction") {
   server.socket.close();
   relays.read_to_end(client);
   CHECK(client.received == "answer");
+  CHECK_FALSE(client.was_reset);
+  CHECK_FALSE(server.was_reset);
   relays.run_to_end();
+}
+
+TEST_CASE("a relay passes on a reset") {
+  Relays relays;
+  auto [client, server] = relays.open();
+  server.send("a part");
+  server.reset();
+  relays.read_to_end(client);
+  CHECK(client.received == "a part");
+  CHECK(client.was_reset);
+  relays.run_to_end();
+}
+
+TEST_CASE("a relay passes on the reset of a receiver that it waits for") {
+  Relays relays;
+  auto [client, server] = relays.open();
+  const std::string data(64 * 1024, 'x');
+  relays.run_until([&] { return client.send(data) == 0; });
+  server.reset();
+  relays.read_to_end(client);
+  CHECK(client.was_reset);
+  relays.run_to_end();
+}
+
+TEST_CASE("a relay that is stopped resets only the streams that have not ended") {
+  Relays relays;
+  auto [client, server] = relays.open();
+  client.socket.shutdown(TcpSocket::shutdown_send);
+  relays.read_to_end(server);
+  relays.stop();
+  relays.read_to_end(client);
+  CHECK(client.was_reset);
+  server.receive();
+  CHECK(server.ended);
+  CHECK_FALSE(server.was_reset);
 }
 
 TEST_CASE("a relay keeps the data of a slow receiver apart from that of other connections") {
@@ -174,6 +219,8 @@ TEST_CASE("a relay ends when its lease is revoked") {
   CHECK(shares.acquire("second"));
   relays.read_to_end(client);
   relays.read_to_end(server);
+  CHECK(client.was_reset);
+  CHECK(server.was_reset);
   relays.run_to_end();
 }
 
