@@ -16,6 +16,7 @@ READS = r"""
 get cm -l none -o jsonpath={.items[0].metadata.name}
 get cm -l size --sort-by=.data.size -o name
 get cm --sort-by=.typo -o name
+get cm -l numbered --sort-by=.metadata.name
 get cm small large --sort-by=.metadata.name -o name
 get clusterroles --chunk-size=7 -o name
 get cm --chunk-size=1
@@ -169,6 +170,8 @@ def objects(server):
     api = server.api
     for name, size in ("large", "1Gi"), ("small", "500Mi"):
         api.create(manifest("ConfigMap", name, metadata={"labels": {"size": name}}, data={"size": size}))
+    for name in "web-2", "web-10":
+        api.create(manifest("ConfigMap", name, metadata={"labels": {"numbered": ""}}))
     api.create(service("box", "box", [{"name": "a", "port": 80}, {"name": "b", "port": 53, "protocol": "UDP"}]))
     start_pods(api, busybox_pod("box", "seq 20; exec sleep 1000", None, {"labels": {"app": "box"}}))
     api.create(busybox_pod("ended", "true", None, {"labels": {"app": "ended"}}, restartPolicy="Never"))

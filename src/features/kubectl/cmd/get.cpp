@@ -74,34 +74,13 @@ std::vector<Row> rows_of(Table table, const Request& r, const api::Resource& res
   return rows;
 }
 
-// Orders numbers and quantities by value, and everything else in natural order: web-2 before
-// web-10.
-bool natural_less(const Value& a, const Value& b) {
+// Orders numbers and quantities by value, and everything else by its bytes.
+bool sorts_before(const Value& a, const Value& b) {
   if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
   const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
   const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
   if (const auto p = api::Quantity::parse(x), q = api::Quantity::parse(y); p && q) return *p < *q;
-  std::size_t i = 0;
-  std::size_t j = 0;
-  while (i < x.size() && j < y.size()) {
-    if (!is_digit(x[i]) || !is_digit(y[j])) {
-      if (x[i] != y[j]) return x[i] < y[j];
-      ++i;
-      ++j;
-      continue;
-    }
-    while (i < x.size() && x[i] == '0') ++i;
-    while (j < y.size() && y[j] == '0') ++j;
-    std::size_t m = i;
-    std::size_t n = j;
-    while (m < x.size() && is_digit(x[m])) ++m;
-    while (n < y.size() && is_digit(y[n])) ++n;
-    if (m - i != n - j) return m - i < n - j;
-    if (const int c = x.compare(i, m - i, y, j, n - j); c != 0) return c < 0;
-    i = m;
-    j = n;
-  }
-  return x.size() - i < y.size() - j;
+  return x < y;
 }
 
 // --sort-by: of the rows of a table, or of the items of a list.
@@ -120,7 +99,7 @@ Result<void> sort_by(const std::optional<api::JsonPath>& path, std::vector<Value
   }
   if (std::ranges::all_of(keyed, &Value::is_null, &Keyed::key))
     return bad_request("no object has the field of --sort-by");
-  std::ranges::stable_sort(keyed, natural_less, &Keyed::key);
+  std::ranges::stable_sort(keyed, sorts_before, &Keyed::key);
   std::ranges::transform(keyed, all.begin(), [](Keyed& one) { return std::move(one.item); });
   return {};
 }
