@@ -4,7 +4,7 @@ import json
 import pytest
 
 from api import Api
-from common import wait_for
+from common import run, wait_for
 from extensions import Webhook
 from manifests import manifest
 from nodes import API_ONLY, Server
@@ -31,6 +31,19 @@ def test_a_create_names_its_object(server):
     for status in 201, 409:
         event = event_of(server, server.api.request("POST", server.api.path("cm"), manifest("ConfigMap", "named")))
         assert (event["objectRef"]["name"], event["responseStatus"]["code"]) == ("named", status)
+
+
+@pytest.mark.isolated
+def test_a_log_that_cannot_be_renamed_is_reported_once():
+    server = Server(*API_ONLY, "--audit-log-maxsize", "1")
+    policy, log = server.write("policy", {**POLICY, "rules": [{"level": "Request"}]}), server.write("audit.log", "")
+    run("mount", "--bind", log, log)
+    server.start("--audit-policy-file", policy, "--audit-log-path", log)
+    for number in range(6):
+        server.api.create(manifest("ConfigMap", f"large-{number}", data={"a": LONG * 20}))
+        wait_for("its event", lambda: f"large-{number}" in log.read_text())
+    run("umount", "--lazy", log)
+    assert server.log_file.read_text().count("failed to rotate the audit log") == 1
 
 
 def test_a_repeated_key_hides_nothing(server):

@@ -32,6 +32,7 @@ struct AuditLogBackend::File {
   UniqueFd fd;
   std::uint64_t size = 0;
   bool failing = false;
+  bool rotation_failing = false;
   std::uint64_t unauthenticated_size = 0;  // the part of `size`, as far as this process wrote it
   std::unique_ptr<File> overflow;          // opened on first use
   std::atomic<std::size_t> queued_authenticated = 0, queued_unauthenticated = 0;  // bytes
@@ -107,6 +108,11 @@ struct AuditLogBackend::File {
     std::error_code ec;
     fs::rename(path, rotated, ec);
     reopen();
+    if (ec && !rotation_failing) {
+      log::error("apiserver", "failed to rotate the audit log, which keeps growing",
+                 {{"path", path.string()}, {"error", ec.message()}});
+    }
+    rotation_failing = static_cast<bool>(ec);
     if (ec) return;
     if (const auto removed = apply_retention(rotated.filename()); !removed) {
       log::error("apiserver", "failed to apply the retention of audit logs",
