@@ -93,9 +93,13 @@ def test_pod_starts_and_ends_although_a_process_is_killed(cluster, api, victim, 
     [
         pytest.param("ephemeral-storage", "cat /dev/zero > /v/zeros", id="space"),
         pytest.param("inodes", "i=0; while echo > /v/$i; do i=$((i+1)); done 2> /dev/null", id="inodes"),
+        pytest.param(
+            "inodes", "i=0; while true > /$i; do i=$((i+1)); done 2> /dev/null", id="empty files in its layer"
+        ),
     ],
 )
 def test_pod_that_fills_the_disk_is_evicted_and_new_pods_are_rejected(cluster, api, resource, script):
+    api.sh("other", "cd /v && touch $(seq 100)")  # more than the hog has, unless its own files count
     api.create(pod("hog", script + "; sleep 1000"))
     api.wait_event("hog", text=f"The node was low on resource: {resource}")
     api.wait_phase("hog", "Failed")

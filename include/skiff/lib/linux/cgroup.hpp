@@ -94,6 +94,7 @@ struct CgroupStats {
   std::uint64_t page_faults = 0;
   std::uint64_t major_page_faults = 0;
   std::uint64_t processes = 0;
+  std::uint64_t threads = 0;  // which is what a limit of PIDs counts
   std::uint64_t oom_kills = 0;
   std::uint64_t memory_cache = 0;
   std::uint64_t memory_swap = 0;

@@ -33,6 +33,7 @@
 #include "skiff/lib/base/env.hpp"
 #include "skiff/lib/base/result.hpp"
 #include "skiff/lib/linux/cgroup.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/node/runtime/images.hpp"
 #include "skiff/node/runtime/state_space.hpp"
 
@@ -241,13 +242,13 @@ struct ContainerUsage {
   std::string sandbox_id;
   std::string name;
   Usage usage;
-  std::uint64_t writable_layer_bytes = 0;
+  sys::TreeUsage writable_layer{};
 };
 
-// Bytes on disk that the containers of a sandbox can write, apart from volumes and logs.
+// The files on disk that the containers of a sandbox can write, apart from volumes and logs.
 struct SandboxDiskUsage {
-  std::map<std::string, std::uint64_t> containers;  // writable layers of running ones, by name
-  std::uint64_t shared_files = 0;                   // /etc/hostname, /etc/hosts, /etc/resolv.conf
+  std::map<std::string, sys::TreeUsage> containers;  // writable layers of running ones, by name
+  std::uint64_t shared_files = 0;  // bytes of /etc/hostname, /etc/hosts and /etc/resolv.conf
 };
 
 // A change notification, sent for every change. It is only a hint: the status calls are

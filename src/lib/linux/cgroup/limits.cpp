@@ -314,7 +314,12 @@ Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
   }
   if (auto dir = path_of("memory", group)) memory_stats(*dir, is_unified("memory"), stats);
   if (auto dir = path_of("pids", group)) {
-    stats.processes = to_u64(read_or_empty(*dir + "/pids.current"));
+    stats.processes = stats.threads = to_u64(read_or_empty(*dir + "/pids.current"));
+    if (stats.threads > 1) {
+      std::vector<pid_t> pids;
+      SKIFF_CHECK(collect_pids(*dir, pids));
+      stats.processes = pids.size();
+    }
   }
   return stats;
 }

@@ -323,8 +323,8 @@ Task<void> EvictionManager::add_writable_layers(std::string sandbox, PodStorageU
   if (!in_runtime) co_return;
   usage->pod_files += in_runtime->shared_files;
   for (const auto& [name, layer] : in_runtime->containers) {
-    usage->containers[name] += layer;
-    usage->inodes += layer / 4096;  // they are not counted there, so estimate one per block
+    usage->containers[name].bytes += layer.bytes;
+    usage->inodes += layer.files;
   }
 }
 
@@ -334,7 +334,7 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   if (!breach.device) {
     // The pod's cgroup also has what ended containers have left in memory-backed volumes.
     const Result<runtime::Usage> stats = co_await runtime_.sandbox_stats(worker->sandbox());
-    if (stats) out.usage = breach.resource == "pids" ? stats->processes : stats->memory_working_set;
+    if (stats) out.usage = breach.resource == "pids" ? stats->threads : stats->memory_working_set;
     co_return out;
   }
   PodStorageUsage usage;
@@ -345,7 +345,7 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   if (breach.is_on(signals.layer_disk)) co_await add_writable_layers(worker->sandbox(), &usage);
   if (breach.resource == "inodes") co_return Candidate{out.pod, usage.inodes};
   out.usage = usage.total();
-  out.containers = std::move(usage.containers);
+  for (const auto& [name, used] : usage.containers) out.containers[name] = used.bytes;
   co_return out;
 }
 

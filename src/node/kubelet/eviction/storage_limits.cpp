@@ -27,9 +27,9 @@ std::optional<api::Quantity> limit_of_pod(corev1::Pod pod) {
   return it == limits.end() ? std::nullopt : std::optional(it->second);
 }
 
-std::uint64_t used_by(const std::map<std::string, std::uint64_t>& usage, const std::string& name) {
+std::uint64_t used_by(const std::map<std::string, sys::TreeUsage>& usage, const std::string& name) {
   const auto it = usage.find(name);
-  return it == usage.end() ? 0 : it->second;
+  return it == usage.end() ? 0 : it->second.bytes;
 }
 
 PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir,
@@ -41,14 +41,14 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir
   const auto scan = [&](const std::string& path) {
     const sys::TreeUsage tree = sys::tree_usage(path);
     usage.inodes += tree.files;
-    return tree.bytes;
+    return tree;
   };
   const auto spec = pod.spec();
   for (const corev1::Volume volume : spec.volumes()) {
     if (const VolumeType type = volume_type(volume); is_from_api(type)) {
       const std::string link = volume_directory(root_dir, pod.uid(), type) + volume.name();
       (is_in_memory(type) ? usage.api_volumes : usage.volumes)[volume.name()] =
-          sys::tree_usage(link).bytes;
+          sys::tree_usage(link);
     }
     const std::string path = volumes + volume.name();
     // What is mounted there is not on this disk: memory, or a container's own file system.
@@ -60,7 +60,8 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir
       usage.containers[container.name()] = scan(logs + container.name());
     }
   }
-  usage.pod_files = sys::file_usage(directory + "/etc-hosts") + scan(directory + "/containers");
+  usage.pod_files =
+      sys::file_usage(directory + "/etc-hosts") + scan(directory + "/containers").bytes;
   return usage;
 }
 
@@ -68,8 +69,8 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& root_dir
 
 std::uint64_t PodStorageUsage::total() const {
   std::uint64_t sum = pod_files;
-  for (const auto& [name, used] : volumes) sum += used;
-  for (const auto& [name, used] : containers) sum += used;
+  for (const auto& [name, used] : volumes) sum += used.bytes;
+  for (const auto& [name, used] : containers) sum += used.bytes;
   return sum;
 }
 

@@ -7,16 +7,17 @@
 
 #include "common/pod.hpp"
 #include "skiff/lib/base/isolated_calls.hpp"
+#include "skiff/lib/linux/file_tree.hpp"
 #include "skiff/node/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
 
 struct PodStorageUsage {
-  std::map<std::string, std::uint64_t> volumes;     // emptyDirs and ConfigMaps on disk, in bytes
-  std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
+  std::map<std::string, sys::TreeUsage> volumes;     // emptyDirs and ConfigMaps on disk
+  std::map<std::string, sys::TreeUsage> containers;  // writable layers and logs, by container
   std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
   std::uint64_t inodes = 0;
-  std::map<std::string, std::uint64_t> api_volumes;  // those in memory; no limit counts them
+  std::map<std::string, sys::TreeUsage> api_volumes;  // those in memory; no limit counts them
 
   std::uint64_t total() const;  // bytes
 };

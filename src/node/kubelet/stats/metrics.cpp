@@ -50,6 +50,7 @@ void add_cgroup(Exposition& out, const Labels& labels, const runtime::Usage& u) 
   add({"container_spec_memory_limit_bytes", "Memory limit in bytes."}, u.memory_limit);
   add({"container_oom_events_total", "Number of out-of-memory kills."}, u.oom_kills);
   add({"container_processes", "Number of processes."}, u.processes);
+  add({"container_threads", "Number of threads."}, u.threads);
   add({"container_last_seen", "Time of the measurement in Unix seconds."}, in_seconds(u.at));
   if (u.cpu_periods > 0) {
     add({"container_cpu_cfs_periods_total", "Number of CPU limit periods."}, u.cpu_periods);
@@ -183,7 +184,7 @@ Task<std::string> StatsProvider::cadvisor_metrics() {
         cadvisor_labels(pods.at(c.sandbox_id), c.name, status->config.image, c.container_id);
     add_cgroup(out, labels, c.usage);
     out.add({"container_fs_usage_bytes", "Size of the writable layer in bytes."}, labels,
-            c.writable_layer_bytes, c.usage.at);
+            c.writable_layer.bytes, c.usage.at);
     if (status->started_at) out.add(kStartTime, labels, in_seconds(*status->started_at));
     const runtime::Resources& resources = status->config.resources;
     out.add({"container_spec_cpu_shares", "CPU shares."}, labels, resources.cpu_shares);

@@ -24,6 +24,13 @@ void set_disk_stats(api::Editor<T> out, const DiskUsage& disk, std::uint64_t use
       .set_inodes_used(disk.inodes - std::min(disk.inodes, disk.inodes_free));
 }
 
+// For a directory on `disk`.
+template <class T>
+void set_disk_stats(api::Editor<T> out, const DiskUsage& disk, sys::TreeUsage used, WallTime at) {
+  set_disk_stats(out, disk, used.bytes, at);
+  out.set_inodes_used(used.files);
+}
+
 void set_network_stats(api::Editor<statsapi::NetworkStats> out,
                        const std::vector<InterfaceUsage>& interfaces, WallTime at) {
   const auto fill = [](auto stats, const InterfaceUsage& usage) {
@@ -81,14 +88,14 @@ void add_memory_usage(runtime::Usage& sum, const runtime::Usage& part) {
 // The containers of `pod` have the sizes of their writable layers already.
 void set_file_stats(api::Editor<statsapi::PodStats> pod, PodStorageUsage files, const Signals& host,
                     WallTime at) {
-  std::uint64_t total = files.total();
+  sys::TreeUsage total{files.total(), files.inodes};
   for (const auto container : pod.containers().items()) {
-    total += static_cast<std::uint64_t>(container.view().rootfs().used_bytes());
-    const std::uint64_t logs = files.containers[container.view().name()];
-    set_disk_stats(container.logs(), host.log_disk, logs, at);
+    const auto layer = container.view().rootfs();
+    total.bytes += static_cast<std::uint64_t>(layer.used_bytes());
+    total.files += static_cast<std::uint64_t>(layer.inodes_used());
+    set_disk_stats(container.logs(), host.log_disk, files.containers[container.view().name()], at);
   }
   set_disk_stats(pod.ephemeral_storage(), host.disk, total, at);
-  pod.ephemeral_storage().set_inodes_used(files.inodes);
   files.volumes.merge(files.api_volumes);
   for (const auto& [name, used] : files.volumes)
     set_disk_stats(pod.volume().add().set_name(name), host.disk, used, at);
@@ -127,14 +134,13 @@ Task<Result<std::vector<ContainerUsage>>> StatsProvider::measure_containers(File
       co_await runtime_.container_stats("", all ? LayerSizes::measured : LayerSizes::omitted);
   if (!containers || sizes == nullptr) co_return containers;
   for (ContainerUsage& c : *containers) {
-    if (all) sizes->layers[c.container_id] = c.writable_layer_bytes;
+    if (all) sizes->layers[c.container_id] = c.writable_layer;
     if (!sizes->layers.contains(c.container_id)) {
       const auto pod = co_await runtime_.container_stats(c.sandbox_id, LayerSizes::measured);
       if (!pod) continue;
-      for (const ContainerUsage& one : *pod)
-        sizes->layers[one.container_id] = one.writable_layer_bytes;
+      for (const ContainerUsage& one : *pod) sizes->layers[one.container_id] = one.writable_layer;
     }
-    c.writable_layer_bytes = sizes->layers[c.container_id];
+    c.writable_layer = sizes->layers[c.container_id];
   }
   co_return containers;
 }
@@ -246,7 +252,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
       const auto container = pod.containers().add();
       set_container_stats(container, c);
       if (only_cpu_and_memory) continue;
-      set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer_bytes, sizes->at);
+      set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer, sizes->at);
     }
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {

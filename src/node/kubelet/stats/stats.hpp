@@ -79,8 +79,8 @@ class StatsProvider {
   struct FileSizes {
     WallTime at{};
     TimePoint expires{};
-    std::map<std::string, std::uint64_t> layers;  // by container
-    std::map<std::string, PodStorageUsage> pods;  // by sandbox
+    std::map<std::string, sys::TreeUsage> layers;  // by container
+    std::map<std::string, PodStorageUsage> pods;   // by sandbox
   };
   // Returns those that have not expired. A scrape adds what it misses.
   std::shared_ptr<FileSizes> file_sizes();

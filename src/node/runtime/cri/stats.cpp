@@ -14,10 +14,11 @@ struct StatsTarget {
 };
 
 // Includes anonymous volumes. A copy of the image does not count against the pod's limits.
-std::uint64_t written_bytes(const Layout& layout, const std::string& id) {
-  const std::uint64_t used = sys::tree_usage(layout.layer(id)).bytes;
+sys::TreeUsage layer_usage(const Layout& layout, const std::string& id) {
+  sys::TreeUsage used = sys::tree_usage(layout.layer(id));
   const auto copied = parse_integer<std::uint64_t>(files::read_or_empty(layout.copy_size(id)));
-  return used - std::min(used, copied.value_or(0));
+  used.bytes -= std::min(used.bytes, copied.value_or(0));
+  return used;
 }
 
 }  // namespace
@@ -46,7 +47,7 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
       if (!stats) continue;  // the container has exited
       target.usage.usage = Usage{std::move(*stats), clock->wall()};
       if (layers == LayerSizes::measured)
-        target.usage.writable_layer_bytes = written_bytes(layout, target.usage.container_id);
+        target.usage.writable_layer = layer_usage(layout, target.usage.container_id);
       out.push_back(std::move(target.usage));
     }
     return out;
@@ -73,7 +74,7 @@ Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {
   auto work = [layout = layout_, sandbox_id, running]() -> Result<SandboxDiskUsage> {
     SandboxDiskUsage out;
     for (const auto& [name, id] : running) {
-      out.containers[name] = written_bytes(layout, id);
+      out.containers[name] = layer_usage(layout, id);
     }
     const std::string shared = layout.shared_files(sandbox_id);
     for (const char* file : shared_file_names) out.shared_files += sys::file_usage(shared + file);

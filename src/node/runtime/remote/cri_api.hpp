@@ -239,12 +239,14 @@ struct CpuUsage {
 struct ContainerStats : sys::CgroupStats {
   std::string id;
   std::optional<CpuUsage> cpu;
-  std::uint64_t writable_layer_bytes = 0;
+  sys::TreeUsage writable_layer;
   void proto_fields(Fields& f) {
     f.message(1)(1, id);
     f(2, cpu);
-    f.message(4).message(3)(1, writable_layer_bytes);
     f.message(5).message(3)(1, memory_swap);
+    Fields layer = f.message(4);
+    layer.message(3)(1, writable_layer.bytes);
+    layer.message(4)(1, writable_layer.files);
     Fields memory = f.message(3);
     memory.message(2)(1, memory_working_set);
     memory.message(4)(1, memory_usage);

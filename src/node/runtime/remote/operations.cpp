@@ -26,7 +26,7 @@ std::optional<sys::CgroupStats> container_cgroup_stats(const sys::Cgroups& cgrou
                                                        const std::string& id) {
   for (const std::string& name : {id, "cri-containerd-" + id + ".scope"}) {
     Result<sys::CgroupStats> stats = cgroups.stats(pod + "/" + name);
-    if (stats && stats->processes > 0) return std::move(*stats);
+    if (stats && stats->threads > 0) return std::move(*stats);
   }
   return std::nullopt;
 }
@@ -355,8 +355,7 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
     Usage usage = measured ? Usage{*measured, now} : decode_usage(stats, now);
     usage.memory_limit = static_cast<std::uint64_t>(
         std::max<std::int64_t>(c.config.resources.memory_limit_bytes, 0));
-    out.push_back(
-        {c.id, c.sandbox_id, c.config.name, std::move(usage), stats.writable_layer_bytes});
+    out.push_back({c.id, c.sandbox_id, c.config.name, std::move(usage), stats.writable_layer});
   }
   co_return out;
 }
@@ -373,7 +372,7 @@ Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
 Task<Result<SandboxDiskUsage>> RemoteRuntime::disk_usage(std::string sandbox_id) {
   SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id, LayerSizes::measured));
   SandboxDiskUsage out;
-  for (const ContainerUsage& c : all) out.containers[c.name] = c.writable_layer_bytes;
+  for (const ContainerUsage& c : all) out.containers[c.name] = c.writable_layer;
   co_return out;
 }
 

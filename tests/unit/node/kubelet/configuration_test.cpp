@@ -89,15 +89,15 @@ spec:
   constexpr std::uint64_t kMega = 1 << 20;
   CHECK(has_storage_limits(pod));
   CHECK(storage_eviction_message(pod, {}).empty());
-  CHECK(storage_eviction_message(pod, {{{"memory", 5000}}, {}}).empty());
-  CHECK(storage_eviction_message(pod, {{{"cache", kMega + 1}}, {}}) ==
+  CHECK(storage_eviction_message(pod, {{{"memory", {5000}}}, {}}).empty());
+  CHECK(storage_eviction_message(pod, {{{"cache", {kMega + 1}}}, {}}) ==
         "Usage of EmptyDir volume \"cache\" exceeds the limit \"1Mi\". ");
-  CHECK(storage_eviction_message(pod, {{}, {{"two", kMega + 1}}}) ==
+  CHECK(storage_eviction_message(pod, {{}, {{"two", {kMega + 1}}}}) ==
         "Container two exceeded its local ephemeral storage limit \"1Mi\". ");
-  CHECK(storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}}).empty());
-  CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {}, 1}).empty());
-  CHECK(!storage_eviction_message(pod, {{{"rest", 3 * kMega}}, {{"debugger", 1}}}).empty());
-  CHECK(storage_eviction_message(pod, {{}, {{"two", 3 * kMega + 1}}}) ==
+  CHECK(storage_eviction_message(pod, {{{"rest", {3 * kMega}}}, {}}).empty());
+  CHECK(!storage_eviction_message(pod, {{{"rest", {3 * kMega}}}, {}, 1}).empty());
+  CHECK(!storage_eviction_message(pod, {{{"rest", {3 * kMega}}}, {{"debugger", {1}}}}).empty());
+  CHECK(storage_eviction_message(pod, {{}, {{"two", {3 * kMega + 1}}}}) ==
         "Pod ephemeral local storage usage exceeds the total limit of containers 3Mi. ");
 }
 

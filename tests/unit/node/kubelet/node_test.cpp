@@ -193,7 +193,7 @@ TEST_CASE("node: a container's storage limit counts its layer on a separate disk
   };
   WholeNode node("{containers: [" + limited("a") + ", " + limited("b") + "]}");
   node.options.image_dir = node.options.layer_dir = "/dev/shm";
-  node.runtime.layers.containers["a"] = 3 << 20;
+  node.runtime.layers.containers["a"].bytes = 3 << 20;
   node.evict_at({});
   CHECK(node.status()["message"].as_string().starts_with("Container a exceeded"));
 }

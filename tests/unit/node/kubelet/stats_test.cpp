@@ -19,7 +19,8 @@ struct MeasuredRuntime final : builders::FakeRuntime {
     last_layers = layers;
     std::vector<runtime::ContainerUsage> out;
     const std::uint64_t bytes = layers == runtime::LayerSizes::measured ? layer_bytes : 0;
-    for (const auto& sandbox : listed) out.push_back({container, sandbox.id, "a", usage, bytes});
+    for (const auto& sandbox : listed)
+      out.push_back({container, sandbox.id, "a", usage, {bytes, 3}});
     co_return out;
   }
 
@@ -59,6 +60,10 @@ TEST_CASE("the summary has system containers, stalls, logs and volumes") {
   CHECK(pod.io().psi().full().total() == 4);
   CHECK(pod.containers()[0].logs().used_bytes() > 0);
   CHECK(pod.volume()[0].used_bytes() > 0);
+  CHECK(pod.containers()[0].logs().inodes_used() == 1);
+  CHECK(pod.containers()[0].rootfs().inodes_used() == 3);
+  CHECK(pod.volume()[0].inodes_used() == 4);  // the file, its directory, and a link to each
+  CHECK(pod.ephemeral_storage().inodes_used() >= 4);
   CHECK(read().node().has_network());
   CHECK(measured.last_layers == runtime::LayerSizes::measured);
   const auto without_disks = [&]() -> Task<void> { value = co_await stats.summary(true); };

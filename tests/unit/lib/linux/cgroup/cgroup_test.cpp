@@ -316,6 +316,7 @@ TEST_CASE("cgroup statistics") {
   one.system.files["/cg/memory/skiff/g/memory.oom_control"] =
       "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
   one.system.files["/cg/pids/skiff/g/pids.current"] = "4\n";
+  one.system.files["/cg/pids/skiff/g/cgroup.procs"] = "70\n74\n";
   auto s = v1.stats("g");
   REQUIRE(s.has_value());
   CHECK(s->cpu_nanoseconds == 123456789);
@@ -325,7 +326,8 @@ TEST_CASE("cgroup statistics") {
   CHECK(s->page_faults == 7);
   CHECK(s->major_page_faults == 2);
   CHECK(s->oom_kills == 3);
-  CHECK(s->processes == 4);
+  CHECK(s->threads == 4);
+  CHECK(s->processes == 2);
   CHECK(v1.stats("absent").has_error());
 
   V2 two;
