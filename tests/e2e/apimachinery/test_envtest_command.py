@@ -12,6 +12,7 @@ from common import SKIFF, TIMEOUT, run, wait_for
 
 # Starts the servers as envtest does, and then runs its arguments.
 SUITE = """
+: >log  # an earlier run has left its own "ready" there
 "$TEST_ASSET_ETCD" --data-dir=etcd --listen-client-urls=http://127.0.0.1:2379 \
     --advertise-client-urls=http://127.0.0.1:2379 2>etcd.log & etcd=$!
 until curl -sf http://127.0.0.1:2379/health >/dev/null; do sleep 0.05; done
