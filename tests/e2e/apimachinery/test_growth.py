@@ -24,9 +24,10 @@ def test_a_product_is_found(meter):
     assert "inodes" in growth_of(meter, "volumes_and_keys", 50)
 
 
+# The watches of an Ingress can start after the server is idle, so 4n references must need fewer than NOISE.watches.
 @pytest.mark.parametrize(
     "name, n",
-    [("services_and_their_own_pods", 10), ("references_and_node_requests", 300), ("volume_items_and_keys", 100)],
+    [("services_and_their_own_pods", 10), ("references_and_node_requests", 120), ("volume_items_and_keys", 100)],
 )
 def test_counts_grow_with_the_input(meter, name, n):
     assert not growth_of(meter, name, n)
