@@ -15,7 +15,13 @@ def meter():
 
 
 def growth_of(meter, name, n):
-    costs = [meter.measure(meter.add_product, PRODUCTS[name], size) for size in (n, 4 * n)]
+    def add(size):
+        _, watches, _ = meter.counts()
+        meter.add_product(PRODUCTS[name], size)
+        if name == "references_and_node_requests":  # its Ingress can start to watch after the server is idle
+            wait_for("the watches of most TLS Secrets", lambda: meter.counts()[1] >= watches + n // 40)
+
+    costs = [meter.measure(add, size) for size in (n, 4 * n)]
     assert not meter.refusals
     return excess(*costs, COUNTS)
 
@@ -24,10 +30,9 @@ def test_a_product_is_found(meter):
     assert "inodes" in growth_of(meter, "volumes_and_keys", 50)
 
 
-# The watches of an Ingress can start after the server is idle, so 4n references must need fewer than NOISE.watches.
 @pytest.mark.parametrize(
     "name, n",
-    [("services_and_their_own_pods", 10), ("references_and_node_requests", 120), ("volume_items_and_keys", 100)],
+    [("services_and_their_own_pods", 10), ("references_and_node_requests", 300), ("volume_items_and_keys", 100)],
 )
 def test_counts_grow_with_the_input(meter, name, n):
     assert not growth_of(meter, name, n)
