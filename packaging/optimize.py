@@ -31,6 +31,8 @@ RECORDINGS = BUILD / OUTPUT / "recordings"
 GENERATE = [f"-fprofile-generate={RECORDINGS}", "-fprofile-update=atomic"]
 # The warning is about a function that has changed since the profile was recorded.
 USE = [f"-fprofile-use={MERGED}", "-Werror=backend-plugin", "-flto=thin"]
+# LTO renames file-local functions. By default, the names have a hash of the profile, so no order of functions could list them.
+STABLE_NAMES = "-Wl,-mllvm=-use-source-filename-for-promoted-locals"
 
 
 def run(*command, **options):
@@ -64,7 +66,7 @@ def build(options):
     thresholds = {
         f"-Wl,{option}" for command in commands.values() for option in command if option.startswith("-mllvm=")
     }
-    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *sorted(thresholds))
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *sorted(thresholds), STABLE_NAMES)
 
 
 def run_workloads():

@@ -1,10 +1,11 @@
-"""./dev function-order: rewrites cmake/function_order.txt.xz with the functions that running nodes call, those of an
-idle server first. Needs root and amd64, and takes four minutes. See docs/decisions/0138-function-order.md."""
+"""record_function_order.py FILE: writes the functions that running nodes of $SKIFF call, as JSON with one list for each
+kind of work, those of an idle server first. Needs root and amd64, and takes four minutes."""
 import collections.abc
 import contextlib
-import lzma
+import json
 import os
 import pathlib
+import sys
 import time
 
 import function_trace
@@ -15,11 +16,10 @@ import workloads
 from api import Api, objects
 from cluster_in_use import JSON, PROTOBUF
 from clusters import NO_ELECTIONS, Cluster
-from common import ROOT, SKIFF
+from common import SKIFF
 from local_clusters import LocalUser
 from nodes import Server
 
-ORDER = ROOT / "cmake/function_order.txt.xz"
 FUNCTIONS = function_trace.functions(SKIFF + ".debug")
 LONGEST_PERIOD = 65  # seconds, of the timers that matter
 WORKLOADS = [workloads.web, workloads.configured, workloads.database, workloads.job]
@@ -93,11 +93,10 @@ def record() -> list[set[str]]:
 
 
 def main() -> None:
-    sandbox.enter(host_disk=True)
-    with sandbox.script():
-        order = dict.fromkeys(name for names in record() for name in sorted(names))
-        ORDER.write_bytes(lzma.compress("".join(f"{name}\n" for name in order).encode()))
-        print(f"Wrote {len(order)} functions to {ORDER}. Build again to use them.")
+    with open(sys.argv[1], "w") as file:  # the sandbox has another /tmp
+        sandbox.enter(host_disk=True)
+        with sandbox.script():
+            print(json.dumps([sorted(names) for names in record()]), file=file, flush=True)
 
 
 if __name__ == "__main__":
