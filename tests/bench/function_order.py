@@ -1,5 +1,5 @@
-"""./dev function-order: rewrites cmake/function_order.txt.xz with the functions that the ordinary build and the packaged
-amd64 binary call. See docs/decisions/0138-function-order.md."""
+"""./dev function-order: rewrites cmake/function_order.txt.xz with the functions that the ordinary build and the
+packaged amd64 binary call. See docs/decisions/0138-function-order.md."""
 import concurrent.futures
 import gzip
 import json

@@ -42,7 +42,7 @@ def test_the_linker_follows_the_list(listed: list[str], addresses: dict[str, int
 @pytest.mark.full
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the tracer is for amd64")
 def test_an_idle_server_calls_functions_in_few_blocks(server: Server) -> None:
-    """Also for a release, which has other libraries and other inlining. With the ordinary build's list, it has over 100."""
+    """Also for a release, whose functions are in over 100 blocks if only the ordinary build was recorded."""
     functions = function_trace.functions(build_output(SKIFF + ".debug"))
     time.sleep(15)
     with function_trace.trace(functions, [server.process.pid]) as called:
