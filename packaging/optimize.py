@@ -31,6 +31,8 @@ RECORDINGS = BUILD / OUTPUT / "recordings"
 GENERATE = [f"-fprofile-generate={RECORDINGS}", "-fprofile-update=atomic"]
 # The warning is about a function that has changed since the profile was recorded.
 USE = [f"-fprofile-use={MERGED}", "-Werror=backend-plugin", "-flto=thin"]
+# LTO inlines again. Calls that the profile shows as hot have a threshold of their own; inlining the others only adds code.
+HOT_CALLS_ONLY = ["-Wl,-mllvm=-inline-threshold=15", "-Wl,-mllvm=-inlinehint-threshold=15"]
 # LTO renames file-local functions. By default, the names have a hash of the profile, so no order of functions could list them.
 STABLE_NAMES = "-Wl,-mllvm=-use-source-filename-for-promoted-locals"
 
@@ -62,11 +64,7 @@ def build(options):
     steps = subprocess.check_output(["ninja", "-t", "commands", "-s", "skiff"], text=True).split("&&")
     link = shlex.split(next(step for step in steps if " -o skiff " in step))
     output = link.index("-o") + 1
-    # LTO inlines again, and needs the same thresholds (cmake/modules.cmake).
-    thresholds = {
-        f"-Wl,{option}" for command in commands.values() for option in command if option.startswith("-mllvm=")
-    }
-    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *sorted(thresholds), STABLE_NAMES)
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], *HOT_CALLS_ONLY, STABLE_NAMES)
 
 
 def run_workloads():
