@@ -56,12 +56,6 @@ def installed(compiler, root, shared):
     }
 
 
-def updated_since(earlier, current):
-    """Returns the names of the packages that both lists have, in different versions."""
-    versions = {library["package"]: library["version"] for library in earlier["libraries"]}
-    return [e["package"] for e in current["libraries"] if versions.get(e["package"], e["version"]) != e["version"]]
-
-
 def embedded(binary):
     """Returns the list in the bytes of an executable for any architecture, or None."""
     found = re.search(rb'\{"distribution": \{"id": [^\0]*', binary)
@@ -145,12 +139,6 @@ def main():
     parser.add_argument("--sysroot", type=pathlib.Path)
     parser.add_argument("--source", type=pathlib.Path)
     parser.add_argument("--shared", action="store_true", help="the build uses shared libraries")
-    parser.add_argument(
-        "--updated-since",
-        type=pathlib.Path,
-        metavar="FILE",
-        help="print only the names of the packages that have another version in this earlier output, if it exists",
-    )
     parser.add_argument("--warn", action="store_true", help="only warn of packages that have pending updates")
     options = parser.parse_args()
     current = installed(options.compiler, options.sysroot, options.shared)
@@ -158,9 +146,6 @@ def main():
     if options.warn:
         if warning := update_warning(current, options.sysroot):
             print(f"warning: {warning}", file=sys.stderr)
-    elif options.updated_since:
-        if options.updated_since.exists():
-            print(*updated_since(json.loads(options.updated_since.read_text()), current), sep=", ")
     elif not options.source:
         print(text)
     elif not options.source.exists() or options.source.read_text() != SOURCE.format(text):

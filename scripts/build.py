@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import os
 import pathlib
 import shutil
@@ -17,6 +18,8 @@ INSTRUMENTED = "asan", "tsan", "fuzz", "coverage"
 PROGRESS = "[%p, step %f of %t, %e s] "
 CPU_MINUTES = 15  # of a first build
 SYSROOTS = {"arm64": "arm64", "armv7": "armhf"}  # Debian's name for each preset that is cross-compiled
+# A precompiled header is valid only for one version of these, which are not among the linked libraries.
+COMPILER_INPUTS = "clang-22", "linux-libc-dev"
 
 
 def folder_of(preset: str) -> pathlib.Path:
@@ -63,14 +66,23 @@ def configure(preset: str) -> None:
     applied.write_bytes(presets)
 
 
-def clean_after_library_updates(preset: str) -> None:
-    """dpkg keeps the original times of files, so ninja may not notice that a library was updated."""
-    record = folder_of(preset) / "libraries.json"
-    if updated := libraries(preset, "--updated-since", str(record)):
-        say(f"building everything again, for the new version of {updated}")
+def input_versions(preset: str) -> dict[str, str]:
+    versions = {name: version for name, version in packages.installed().items() if name in COMPILER_INPUTS}
+    versions |= {library["package"]: library["version"] for library in json.loads(libraries(preset))["libraries"]}
+    if preset in SYSROOTS:  # it has kernel headers of its own
+        versions["the sysroot"] = str((folder_of(preset) / "sysroot/packages").stat().st_mtime_ns)
+    return versions
+
+
+def clean_after_updates(preset: str) -> None:
+    """dpkg keeps the original times of files, so ninja may not notice that a package was updated."""
+    record, current = folder_of(preset) / "versions.json", input_versions(preset)
+    earlier = json.loads(record.read_text()) if record.exists() else {}
+    if updated := [name for name, version in current.items() if earlier.get(name, version) != version]:
+        say(f"building everything again, for the new version of {', '.join(updated)}")
         run("cmake", "--build", folder_of(preset), "--target", "clean")
     new = record.with_suffix(".new")
-    new.write_text(libraries(preset) + "\n")
+    new.write_text(json.dumps(current) + "\n")
     new.replace(record)
 
 
@@ -83,7 +95,7 @@ def on_host(preset: str = "release", *targets: str) -> None:
     (folder / ".lock").touch()
     with locked(folder / ".lock"):  # two runs of ninja would corrupt the folder
         configure(preset)
-        clean_after_library_updates(preset)
+        clean_after_updates(preset)
         parallel = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(jobs())
         run("cmake", "--build", folder, "-j", parallel, "--", *targets, env={"NINJA_STATUS": PROGRESS} | os.environ)
 

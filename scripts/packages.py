@@ -52,9 +52,16 @@ def listed(*kinds: str) -> list[Package]:
     return list(dict.fromkeys(packages))
 
 
-def missing(packages: list[Package]) -> list[Package]:
+def installed() -> dict[str, str]:
+    """Returns the version of each package. A host without dpkg has none."""
+    if not shutil.which("dpkg-query"):
+        return {}
     status = output("dpkg-query", "--show", "--showformat=${db:Status-Abbrev} ${Package} ${Version}\n")
-    versions = dict(re.findall(r"^.i +(\S+) (\S+)$", status, re.M))
+    return dict(re.findall(r"^.i +(\S+) (\S+)$", status, re.M))
+
+
+def missing(packages: list[Package]) -> list[Package]:
+    versions = installed()
     other_node = shutil.which("node") and shutil.which("npm")
     return [
         package

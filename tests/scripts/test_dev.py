@@ -160,3 +160,28 @@ hang_up = lambda: os.kill(os.getppid(), signal.SIGHUP)
 commands.main(lambda: commands.run("/bin/sh", "-c", "/bin/sleep 1 >&- 2>&-; echo outlived", preexec_fn=hang_up))"""
     done = in_scripts(checkout, script)
     assert (done.returncode, done.stdout) == (128 + signal.SIGHUP, "")
+
+
+@pytest.mark.parametrize("updated", ["libssl-dev", "linux-libc-dev", "clang-22", "the sysroot", "vim"])
+def test_a_build_starts_afresh_after_an_update_of_its_inputs(checkout, updated):
+    versions = dict.fromkeys(["libssl-dev", "linux-libc-dev", "clang-22", "vim", "the sysroot"], 1)
+    (checkout / "packaging").mkdir()
+    sysroot = checkout / "build-arm64/sysroot/packages"
+    sysroot.parent.mkdir(parents=True)
+    sysroot.touch()
+    stand_in(checkout, "cmake")
+
+    def cleans():
+        (checkout / "calls").write_text("")
+        libraries = {"libraries": [{"package": "libssl-dev", "version": str(versions["libssl-dev"])}]}
+        (checkout / "packaging/libraries.py").write_text(f"import json; print(json.dumps({libraries}))")
+        stand_in(checkout, "dpkg-query", "\n".join(f"echo ii {name} {number}" for name, number in versions.items()))
+        os.utime(sysroot, (0, versions["the sysroot"]))
+        environment = {"PATH": f"{checkout}/bin:{os.environ['PATH']}", "PYTHONPATH": "scripts"}
+        run("python3", "-Bc", "import build; build.clean_after_updates('arm64')", cwd=checkout, env=environment)
+        return "--target clean" in text_of(checkout / "calls")
+
+    assert not cleans()
+    versions[updated] += 1
+    assert cleans() == (updated != "vim")
+    assert not cleans()
