@@ -1,25 +1,20 @@
 """./dev function-order: rewrites cmake/function_order.txt.xz with the functions that the ordinary build and the
 packaged amd64 binary call. See docs/decisions/0138-function-order.md."""
 import concurrent.futures
-import gzip
 import json
 import lzma
 import os
 import pathlib
-import shutil
 import subprocess
 import sys
 import tempfile
+
+import check
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 ORDER = ROOT / "cmake/function_order.txt.xz"
 PACKAGED = ROOT / "build/package/skiff-linux-amd64"
 Recording = list[list[str]]  # the functions of each kind of work
-
-
-def unpack_release(folder: pathlib.Path) -> pathlib.Path:
-    (folder / "skiff.debug").write_bytes(gzip.decompress(PACKAGED.with_suffix(".debug.gz").read_bytes()))
-    return pathlib.Path(shutil.copy(PACKAGED, folder / "skiff"))
 
 
 def record(binary: pathlib.Path) -> Recording:
@@ -37,12 +32,12 @@ def merge(recordings: list[Recording]) -> list[str]:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder, concurrent.futures.ThreadPoolExecutor() as pool:
-        binaries = [ROOT / "build/skiff"]
-        if PACKAGED.exists():
-            binaries.append(unpack_release(pathlib.Path(folder)))
-        else:
-            print(f"There is no {PACKAGED}, so the list will lack the functions that only a release has.")
+    binaries = [ROOT / "build/skiff"]
+    if PACKAGED.exists():
+        binaries.append(check.unpack()["amd64"])
+    else:
+        print(f"There is no {PACKAGED}, so the list will lack the functions that only a release has.")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
         order = merge(list(pool.map(record, binaries)))
     ORDER.write_bytes(lzma.compress("".join(f"{name}\n" for name in order).encode()))
     print(f"Wrote {len(order)} functions to {ORDER}. Build again to use them.")
