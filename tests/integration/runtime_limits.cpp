@@ -33,7 +33,8 @@ TEST_CASE("CPU usage is throttled at the quota") {
   c.resources.cpu_shares = 204;
   std::string id = f.start(pod, c);
   auto usage = [&] {
-    auto all = f.must(f.runtime().container_stats(pod, skiff::runtime::LayerSizes::omitted));
+    auto all = f.must(f.runtime().container_stats(pod, skiff::runtime::StatsDetail::all,
+                                                  skiff::runtime::LayerSizes::omitted));
     REQUIRE(all.size() == 1);
     CHECK(all[0].container_id == id);
     return all[0].usage;
@@ -48,8 +49,11 @@ TEST_CASE("CPU usage is throttled at the quota") {
   CHECK(after.memory_usage > 0);
   CHECK(after.memory_working_set <= after.memory_usage);
   CHECK(after.processes >= 1);
-  auto pod_usage = f.must(f.runtime().sandbox_stats(pod));
-  CHECK(pod_usage.cpu_nanoseconds >= after.cpu_nanoseconds);
+  const auto pods = f.run(
+      f.runtime().sandbox_stats({"absent", pod}, skiff::runtime::StatsDetail::cpu_and_memory));
+  REQUIRE(pods.size() == 2);
+  CHECK(pods[0].has_error());
+  CHECK(pods[1].value().cpu_nanoseconds >= after.cpu_nanoseconds);
 }
 
 TEST_CASE("processes beyond the limit are refused") {
@@ -69,7 +73,9 @@ TEST_CASE("limits can be updated while the container runs, and persist") {
   c.resources.memory_limit_bytes = 64 << 20;
   std::string id = f.start(pod, c);
   auto limit = [&] {
-    return f.must(f.runtime().container_stats(pod, skiff::runtime::LayerSizes::omitted))[0]
+    return f
+        .must(f.runtime().container_stats(pod, skiff::runtime::StatsDetail::all,
+                                          skiff::runtime::LayerSizes::omitted))[0]
         .usage.memory_limit;
   };
   CHECK(limit() == 64U << 20U);

@@ -78,11 +78,14 @@ class SimRuntime final : public runtime::Runtime {
     co_return runtime::SandboxDiskUsage();
   }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string,
+                                                                     runtime::StatsDetail,
                                                                      runtime::LayerSizes) override {
     return unsupported<std::vector<runtime::ContainerUsage>>();
   }
-  Task<Result<runtime::Usage>> sandbox_stats(std::string) override {
-    return unsupported<runtime::Usage>();
+  Task<std::vector<Result<runtime::Usage>>> sandbox_stats(std::vector<std::string> ids,
+                                                          runtime::StatsDetail) override {
+    const auto error = co_await unsupported<runtime::Usage>();
+    co_return std::vector(ids.size(), error);
   }
 
  private:

@@ -85,6 +85,14 @@ struct PressureStall {
 // From a file such as cpu.pressure or /proc/pressure/cpu; nullopt if `text` is empty. Pure.
 std::optional<PressureStall> parse_pressure_stall(std::string_view text);
 
+// Which figures of CgroupStats are read; the others stay zero. Each level includes those before it,
+// and needs more files, whose opening is most of the cost.
+enum class StatsDetail : std::uint8_t {
+  cpu_and_memory,  // with the pressure stalls
+  processes,       // and threads
+  all,             // throttling, I/O and OOM kills
+};
+
 struct CgroupStats {
   std::uint64_t cpu_nanoseconds = 0;     // since the cgroup was created
   std::uint64_t memory_usage = 0;        // bytes, page cache included
@@ -133,7 +141,7 @@ class Cgroups {
   virtual Result<void> set_devices(const std::string& group,
                                    const std::vector<DeviceRule>& rules) = 0;
   virtual CgroupEntry entry(const std::string& group) const = 0;
-  virtual Result<CgroupStats> stats(const std::string& group) const = 0;
+  virtual Result<CgroupStats> stats(const std::string& group, StatsDetail detail) const = 0;
   // Returns the processes in the cgroup and its descendants.
   virtual Result<std::vector<pid_t>> processes(const std::string& group) const = 0;
   // Sends SIGKILL to all processes in the cgroup and its descendants, and waits for them to exit.

@@ -230,6 +230,8 @@ struct ContainerStatus {
   bool user_known = true;            // older CRI runtimes do not report the IDs
 };
 
+using sys::StatsDetail;
+
 struct Usage : sys::CgroupStats {
   WallTime at;  // when it was measured
 };
@@ -406,9 +408,11 @@ class Runtime {
 
   // Running containers only; `sandbox_id` "" for all.
   virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id,
+                                                                    StatsDetail detail,
                                                                     LayerSizes layers) = 0;
-  // Returns the usage of the pod's cgroup.
-  virtual Task<Result<Usage>> sandbox_stats(std::string id) = 0;
+  // Returns the usage of the pods' cgroups, in the order of `ids`.
+  virtual Task<std::vector<Result<Usage>>> sandbox_stats(std::vector<std::string> ids,
+                                                         StatsDetail detail) = 0;
   // Works without cgroups too.
   virtual Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) = 0;
 

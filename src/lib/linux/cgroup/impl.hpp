@@ -15,7 +15,7 @@ class CgroupsImpl final : public Cgroups {
   Result<void> set_limits(const std::string& group, const CgroupLimits& limits) override;
   Result<void> set_devices(const std::string& group, const std::vector<DeviceRule>& rules) override;
   CgroupEntry entry(const std::string& group) const override;
-  Result<CgroupStats> stats(const std::string& group) const override;
+  Result<CgroupStats> stats(const std::string& group, StatsDetail detail) const override;
   Result<std::vector<pid_t>> processes(const std::string& group) const override;
   Result<void> kill(const std::string& group) override;
   Result<void> remove(const std::string& group) override;
@@ -42,6 +42,7 @@ class CgroupsImpl final : public Cgroups {
   Result<void> set_cpu(const std::string& dir, bool unified, const CgroupLimits& limits);
   Result<void> attach_device_program(const std::string& dir, const std::vector<DeviceRule>& rules);
   void memory_stats(const std::string& dir, bool unified, CgroupStats& stats) const;
+  void event_stats(const std::string& group, CgroupStats& stats) const;
   static std::vector<pid_t> parse_pids(std::string_view text);
 
   System& system_;

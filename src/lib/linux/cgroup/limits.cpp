@@ -267,8 +267,25 @@ void CgroupsImpl::memory_stats(const std::string& dir, bool unified, CgroupStats
   constexpr std::uint64_t no_limit = 1ULL << 62U;
   stats.memory_limit = limit.starts_with("max") ? 0 : to_u64(limit);
   if (stats.memory_limit >= no_limit) stats.memory_limit = 0;
-  stats.oom_kills =
-      keyed_value(text(unified ? "/memory.events" : "/memory.oom_control"), "oom_kill");
+}
+
+void CgroupsImpl::event_stats(const std::string& group, CgroupStats& stats) const {
+  if (auto dir = path_of("cpu", group)) {
+    const std::string text = read_or_empty(*dir + "/cpu.stat");
+    stats.cpu_periods = keyed_value(text, "nr_periods");
+    stats.cpu_throttled_periods = keyed_value(text, "nr_throttled");
+    stats.cpu_throttled_nanoseconds = is_unified("cpu") ? keyed_value(text, "throttled_usec") * 1000
+                                                        : keyed_value(text, "throttled_time");
+  }
+  if (auto dir = path_of("io", group)) parse_io_stat(read_or_empty(*dir + "/io.stat"), stats);
+  if (auto dir = path_of("blkio", group)) {
+    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_service_bytes_recursive"), true, stats);
+    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_serviced_recursive"), false, stats);
+  }
+  if (auto dir = path_of("memory", group)) {
+    const char* file = is_unified("memory") ? "/memory.events" : "/memory.oom_control";
+    stats.oom_kills = keyed_value(read_or_empty(*dir + file), "oom_kill");
+  }
 }
 
 std::optional<PressureStall> parse_pressure_stall(std::string_view text) {
@@ -288,7 +305,7 @@ std::optional<PressureStall> parse_pressure_stall(std::string_view text) {
   return out;
 }
 
-Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
+Result<CgroupStats> CgroupsImpl::stats(const std::string& group, StatsDetail detail) const {
   CgroupStats stats;
   if (auto dir = path_of("cpuacct", group)) {
     SKIFF_TRY(std::string text, read(*dir + "/cpuacct.usage"));
@@ -300,19 +317,9 @@ Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
     stats.memory_stall = parse_pressure_stall(read_or_empty(*cpu + "/memory.pressure"));
     stats.io_stall = parse_pressure_stall(read_or_empty(*cpu + "/io.pressure"));
   }
-  if (auto dir = path_of("cpu", group)) {
-    const std::string text = read_or_empty(*dir + "/cpu.stat");
-    stats.cpu_periods = keyed_value(text, "nr_periods");
-    stats.cpu_throttled_periods = keyed_value(text, "nr_throttled");
-    stats.cpu_throttled_nanoseconds = is_unified("cpu") ? keyed_value(text, "throttled_usec") * 1000
-                                                        : keyed_value(text, "throttled_time");
-  }
-  if (auto dir = path_of("io", group)) parse_io_stat(read_or_empty(*dir + "/io.stat"), stats);
-  if (auto dir = path_of("blkio", group)) {
-    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_service_bytes_recursive"), true, stats);
-    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_serviced_recursive"), false, stats);
-  }
   if (auto dir = path_of("memory", group)) memory_stats(*dir, is_unified("memory"), stats);
+  if (detail == StatsDetail::all) event_stats(group, stats);
+  if (detail == StatsDetail::cpu_and_memory) return stats;
   if (auto dir = path_of("pids", group)) {
     stats.processes = stats.threads = to_u64(read_or_empty(*dir + "/pids.current"));
     if (stats.threads > 1) {

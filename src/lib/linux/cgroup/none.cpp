@@ -13,7 +13,7 @@ class NoCgroups final : public Cgroups {
     return {};
   }
   CgroupEntry entry(const std::string&) const override { return {}; }
-  Result<CgroupStats> stats(const std::string&) const override {
+  Result<CgroupStats> stats(const std::string&, StatsDetail) const override {
     return Error{Code::unavailable, "failed to read resource usage: cgroups are unavailable"};
   }
   Result<std::vector<pid_t>> processes(const std::string&) const override {

@@ -65,9 +65,11 @@ Task<Signals> EvictionManager::read_signals() {
   Signals signals = co_await measure_signals(env_, &options_, &runtime_);
   if (pods_memory_limit_ <= 0) co_return signals;
   signals.pods_memory_limit = static_cast<std::uint64_t>(pods_memory_limit_);
-  const PodWorkers workers = workers_();
-  for (const auto& worker : workers) {
-    const Result<runtime::Usage> usage = co_await runtime_.sandbox_stats(worker->sandbox());
+  std::vector<std::string> sandboxes;
+  for (const auto& worker : workers_()) sandboxes.push_back(worker->sandbox());
+  const auto pods =
+      co_await runtime_.sandbox_stats(std::move(sandboxes), runtime::StatsDetail::cpu_and_memory);
+  for (const Result<runtime::Usage>& usage : pods) {
     if (usage) signals.pods_memory_used += usage->memory_working_set;
   }
   co_return signals;
@@ -333,7 +335,9 @@ Task<Candidate> EvictionManager::measure_candidate(std::shared_ptr<PodWorker> wo
   Candidate out{worker->pod()};
   if (!breach.device) {
     // The pod's cgroup also has what ended containers have left in memory-backed volumes.
-    const Result<runtime::Usage> stats = co_await runtime_.sandbox_stats(worker->sandbox());
+    const auto pods = co_await runtime_.sandbox_stats(std::vector(1, worker->sandbox()),
+                                                      runtime::StatsDetail::processes);
+    const Result<runtime::Usage>& stats = pods.front();
     if (stats) out.usage = breach.resource == "pids" ? stats->threads : stats->memory_working_set;
     co_return out;
   }
@@ -380,8 +384,8 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Signals signals, D
   const std::size_t index = choose_pod_to_evict(candidates, breach.resource);
   const std::shared_ptr<PodWorker> chosen = workers[index];
   if (breach.resource == "memory" && chosen->has_running_containers()) {
-    const auto stats =
-        co_await runtime_.container_stats(chosen->sandbox(), runtime::LayerSizes::omitted);
+    const auto stats = co_await runtime_.container_stats(
+        chosen->sandbox(), runtime::StatsDetail::cpu_and_memory, runtime::LayerSizes::omitted);
     if (stats) {
       for (const auto& c : *stats)
         candidates[index].containers[c.name] = c.usage.memory_working_set;

@@ -265,7 +265,8 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
     const runtime::Resources desired = container_limits(*pod_, container);
     if (!lowers_memory_limit(instance->config.resources, desired)) continue;
     SKIFF_CO_TRY(const auto usages,
-                 co_await ctx_.runtime.container_stats(sandbox, runtime::LayerSizes::omitted));
+                 co_await ctx_.runtime.container_stats(
+                     sandbox, runtime::StatsDetail::cpu_and_memory, runtime::LayerSizes::omitted));
     const auto entry =
         std::ranges::find(usages, instance->id, &runtime::ContainerUsage::container_id);
     if (entry == usages.end()) continue;  // it has exited
@@ -275,7 +276,9 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
   const runtime::Resources desired = pod_resources(*pod_);
   if (!sandbox_status || !lowers_memory_limit(sandbox_status->config.resources, desired))
     co_return Result<void>();
-  SKIFF_CO_TRY(const runtime::Usage usage, co_await ctx_.runtime.sandbox_stats(sandbox));
+  auto pods = co_await ctx_.runtime.sandbox_stats(std::vector(1, sandbox),
+                                                  runtime::StatsDetail::cpu_and_memory);
+  SKIFF_CO_TRY(const runtime::Usage usage, std::move(pods.front()));
   co_return check_memory_limit("pod", desired, usage);
 }
 

@@ -11,6 +11,7 @@ namespace {
 
 using Labels = Exposition::Labels;
 using Metric = Exposition::Metric;
+using runtime::StatsDetail;
 
 constexpr Metric kContainerCpu{"container_cpu_usage_seconds_total", "CPU time used, in seconds."};
 constexpr Metric kWorkingSet{"container_memory_working_set_bytes", "Working set in bytes."};
@@ -80,6 +81,22 @@ void add_cgroup(Exposition& out, const Labels& labels, const runtime::Usage& u) 
   }
 }
 
+void add_container(Exposition& out, const runtime::SandboxConfig& pod,
+                   const runtime::ContainerStatus& status, const runtime::ContainerUsage& c) {
+  const Labels labels = cadvisor_labels(pod, c.name, status.config.image, c.container_id);
+  add_cgroup(out, labels, c.usage);
+  out.add({"container_fs_usage_bytes", "Size of the writable layer in bytes."}, labels,
+          c.writable_layer.bytes, c.usage.at);
+  if (status.started_at) out.add(kStartTime, labels, in_seconds(*status.started_at));
+  const runtime::Resources& resources = status.config.resources;
+  out.add({"container_spec_cpu_shares", "CPU shares."}, labels, resources.cpu_shares);
+  out.add({"container_spec_cpu_period", "CPU limit period in microseconds."}, labels,
+          resources.cpu_period_us);
+  if (resources.cpu_quota_us <= 0) return;
+  out.add({"container_spec_cpu_quota", "CPU time per period in microseconds."}, labels,
+          resources.cpu_quota_us);
+}
+
 void add_interface(Exposition& out, const Labels& pod, const InterfaceUsage& u) {
   const Labels labels = with_label(pod, "interface", u.name);
   const auto add = [&](const char* name, const char* help, std::uint64_t value) {
@@ -118,40 +135,33 @@ void add_expiry(Exposition& out, const char* name, const http::TlsIdentity& iden
           in_seconds(certificate->not_after()) - in_seconds(now));
 }
 
-std::map<std::string, runtime::SandboxConfig> ready_sandboxes(runtime::Runtime& runtime) {
-  std::map<std::string, runtime::SandboxConfig> out;
-  for (const runtime::SandboxStatus& sandbox : runtime.list_sandboxes()) {
-    if (sandbox.state == runtime::SandboxState::ready) out[sandbox.id] = sandbox.config;
-  }
-  return out;
-}
-
 }  // namespace
 
 Task<std::string> StatsProvider::resource_metrics() {
   Exposition out;
-  const auto containers = co_await measure_containers(nullptr);
-  const auto pods = ready_sandboxes(runtime_);
-  for (const auto& pod : pods) {
-    const auto usage = co_await runtime_.sandbox_stats(pod.first);
+  auto containers = co_await measure_containers(StatsDetail::cpu_and_memory, nullptr);
+  const bool failed = !containers;
+  const MeasuredPods pods =
+      co_await measure_pods(StatsDetail::cpu_and_memory, std::move(containers));
+  for (const auto& [id, pod] : pods) {
+    for (const runtime::ContainerUsage& c : pod.containers) {
+      const Labels labels = with_label(pod_labels(pod.sandbox.config), "container", c.name);
+      out.add(kContainerCpu, labels, in_seconds(c.usage.cpu_nanoseconds), c.usage.at);
+      out.add(kWorkingSet, labels, c.usage.memory_working_set, c.usage.at);
+      const auto status = runtime_.container_status(c.container_id);
+      if (status && status->started_at) {
+        out.add(kStartTime, labels, in_seconds(*status->started_at), c.usage.at);
+      }
+    }
+    const auto& usage = pod.usage;
     if (!usage) continue;
     out.add({"pod_cpu_usage_seconds_total", "CPU time used by the pod, in seconds."},
-            pod_labels(pod.second), in_seconds(usage->cpu_nanoseconds), usage->at);
+            pod_labels(pod.sandbox.config), in_seconds(usage->cpu_nanoseconds), usage->at);
     out.add({"pod_memory_working_set_bytes", "Working set of the pod in bytes."},
-            pod_labels(pod.second), usage->memory_working_set, usage->at);
-  }
-  for (const auto& c : containers ? *containers : std::vector<runtime::ContainerUsage>()) {
-    if (!pods.contains(c.sandbox_id)) continue;
-    const Labels labels = with_label(pod_labels(pods.at(c.sandbox_id)), "container", c.name);
-    out.add(kContainerCpu, labels, in_seconds(c.usage.cpu_nanoseconds), c.usage.at);
-    out.add(kWorkingSet, labels, c.usage.memory_working_set, c.usage.at);
-    const auto status = runtime_.container_status(c.container_id);
-    if (status && status->started_at) {
-      out.add(kStartTime, labels, in_seconds(*status->started_at), c.usage.at);
-    }
+            pod_labels(pod.sandbox.config), usage->memory_working_set, usage->at);
   }
   const NodeUsage host = co_await env_.blocking->run(read_node_usage);
-  if (const auto node = co_await measure_node(host)) {
+  if (const auto node = co_await measure_node(host, &pods)) {
     const WallTime now = env_.clock->wall();
     out.add({"node_cpu_usage_seconds_total", "CPU time used by the node, in seconds."}, {},
             in_seconds(node->cpu_nanoseconds), now);
@@ -159,40 +169,26 @@ Task<std::string> StatsProvider::resource_metrics() {
             node->memory_working_set, now);
   }
   out.add({"resource_scrape_error", "1 if container statistics could not be read, else 0."}, {},
-          containers ? 0 : 1);
+          failed ? 1 : 0);
   co_return out.text();
 }
 
 Task<std::string> StatsProvider::cadvisor_metrics() {
   Exposition out;
   const auto sizes = file_sizes();
-  const auto containers = co_await measure_containers(sizes.get());
-  const auto pods = ready_sandboxes(runtime_);
+  auto containers = co_await measure_containers(StatsDetail::all, sizes.get());
+  const MeasuredPods pods = co_await measure_pods(StatsDetail::all, std::move(containers));
   PodNetworks networks = co_await measure_pod_networks();
-  for (const auto& pod : pods) {
-    const auto usage = co_await runtime_.sandbox_stats(pod.first);
-    if (usage) add_cgroup(out, cadvisor_labels(pod.second, "", "", ""), *usage);
+  for (const auto& [id, pod] : pods) {
+    if (pod.usage) add_cgroup(out, cadvisor_labels(pod.sandbox.config, "", "", ""), *pod.usage);
     // cAdvisor attributes the network to the pause container, and queries select it by image.
-    for (const InterfaceUsage& interface : networks[pod.first]) {
-      add_interface(out, cadvisor_labels(pod.second, "", "pause", pod.first), interface);
+    for (const InterfaceUsage& interface : networks[id]) {
+      add_interface(out, cadvisor_labels(pod.sandbox.config, "", "pause", id), interface);
     }
-  }
-  for (const auto& c : containers ? *containers : std::vector<runtime::ContainerUsage>()) {
-    const auto status = runtime_.container_status(c.container_id);
-    if (!status || !pods.contains(c.sandbox_id)) continue;
-    const Labels labels =
-        cadvisor_labels(pods.at(c.sandbox_id), c.name, status->config.image, c.container_id);
-    add_cgroup(out, labels, c.usage);
-    out.add({"container_fs_usage_bytes", "Size of the writable layer in bytes."}, labels,
-            c.writable_layer.bytes, c.usage.at);
-    if (status->started_at) out.add(kStartTime, labels, in_seconds(*status->started_at));
-    const runtime::Resources& resources = status->config.resources;
-    out.add({"container_spec_cpu_shares", "CPU shares."}, labels, resources.cpu_shares);
-    out.add({"container_spec_cpu_period", "CPU limit period in microseconds."}, labels,
-            resources.cpu_period_us);
-    if (resources.cpu_quota_us <= 0) continue;
-    out.add({"container_spec_cpu_quota", "CPU time per period in microseconds."}, labels,
-            resources.cpu_quota_us);
+    for (const runtime::ContainerUsage& c : pod.containers) {
+      if (const auto status = runtime_.container_status(c.container_id))
+        add_container(out, pod.sandbox.config, *status, c);
+    }
   }
   const NodeUsage node = co_await env_.blocking->run(read_node_usage);
   out.add({"machine_memory_bytes", "Installed memory in bytes."}, {}, node.memory_total);
@@ -205,7 +201,8 @@ Task<std::string> StatsProvider::kubelet_metrics() {
   out.add({"kubelet_node_name", "Constant 1, labeled with the node's name."},
           {{"node", options_.node_name}}, 1);
   out.add({"kubelet_running_pods", "Number of pods with a running sandbox."}, {},
-          ready_sandboxes(runtime_).size());
+          std::ranges::count(runtime_.list_sandboxes(), runtime::SandboxState::ready,
+                             &runtime::SandboxStatus::state));
   std::map<std::string, double> states{{"running", 0}};
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
     using enum runtime::ContainerState;
@@ -251,10 +248,17 @@ void Exposition::add(const Metric& metric, const Labels& labels, double value,
   out += name;
   char separator = '{';
   for (const auto& [label, text] : labels) {
-    out += std::exchange(separator, ',') + label + "=\"";
-    for (const char c : text) {
-      if (c == '"' || c == '\\' || c == '\n') out += '\\';
-      out += c == '\n' ? 'n' : c;
+    out += std::exchange(separator, ',');
+    out.append(label).append("=\"");
+    std::string_view rest = text;
+    const auto is_special = [](char c) { return c == '"' || c == '\\' || c == '\n'; };
+    for (;;) {
+      const auto plain =
+          static_cast<std::size_t>(std::ranges::find_if(rest, is_special) - rest.begin());
+      out += rest.substr(0, plain);
+      if (plain == rest.size()) break;
+      out += {'\\', rest[plain] == '\n' ? 'n' : rest[plain]};
+      rest.remove_prefix(plain + 1);
     }
     out += '"';
   }

@@ -9,6 +9,7 @@ namespace {
 
 using runtime::ContainerUsage;
 using runtime::SandboxStatus;
+using runtime::StatsDetail;
 
 constexpr Duration kSampleTtl = 10min;  // expiry of unused samples
 
@@ -127,22 +128,42 @@ std::shared_ptr<StatsProvider::FileSizes> StatsProvider::file_sizes() {
   return file_sizes_ = std::make_shared<FileSizes>(env_.clock->wall(), now + lifetime);
 }
 
-Task<Result<std::vector<ContainerUsage>>> StatsProvider::measure_containers(FileSizes* sizes) {
+Task<Result<std::vector<ContainerUsage>>> StatsProvider::measure_containers(StatsDetail detail,
+                                                                            FileSizes* sizes) {
   using runtime::LayerSizes;
   const bool all = sizes != nullptr && sizes->layers.empty();
-  auto containers =
-      co_await runtime_.container_stats("", all ? LayerSizes::measured : LayerSizes::omitted);
+  auto containers = co_await runtime_.container_stats(
+      "", detail, all ? LayerSizes::measured : LayerSizes::omitted);
   if (!containers || sizes == nullptr) co_return containers;
   for (ContainerUsage& c : *containers) {
     if (all) sizes->layers[c.container_id] = c.writable_layer;
     if (!sizes->layers.contains(c.container_id)) {
-      const auto pod = co_await runtime_.container_stats(c.sandbox_id, LayerSizes::measured);
+      const auto pod =
+          co_await runtime_.container_stats(c.sandbox_id, detail, LayerSizes::measured);
       if (!pod) continue;
       for (const ContainerUsage& one : *pod) sizes->layers[one.container_id] = one.writable_layer;
     }
     c.writable_layer = sizes->layers[c.container_id];
   }
   co_return containers;
+}
+
+Task<StatsProvider::MeasuredPods> StatsProvider::measure_pods(
+    StatsDetail detail, Result<std::vector<ContainerUsage>> containers) {
+  std::vector<SandboxStatus> ready = runtime_.list_sandboxes();
+  std::erase_if(ready, [](const auto& s) { return s.state != runtime::SandboxState::ready; });
+  std::vector<std::string> ids;
+  std::ranges::transform(ready, std::back_inserter(ids), &SandboxStatus::id);
+  auto usages = co_await runtime_.sandbox_stats(ids, detail);
+  MeasuredPods out;
+  for (std::size_t i = 0; i < ids.size(); ++i)
+    out.emplace(ids[i], MeasuredPod{std::move(ready[i]), std::move(usages[i])});
+  if (!containers) co_return out;
+  for (ContainerUsage& c : *containers) {
+    if (const auto pod = out.find(c.sandbox_id); pod != out.end())
+      pod->second.containers.push_back(std::move(c));
+  }
+  co_return out;
 }
 
 void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> out,
@@ -153,7 +174,8 @@ void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> ou
   set_usage_stats(out, usage.usage, update_cpu_rate(usage.container_id, usage.usage));
 }
 
-Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
+Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host,
+                                                                const MeasuredPods* pods) {
   runtime::Usage out;
   if (!options_.shares_host) {
     out = runtime::Usage{co_await env_.blocking->run(read_host_counters), {}};
@@ -170,11 +192,8 @@ Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) 
   out.cpu_nanoseconds = node_cpu_;
   out.memory_usage = out.memory_working_set = processes->memory;
   out.memory_rss = processes->anonymous_memory;
-  for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
-    if (sandbox.state != runtime::SandboxState::ready) continue;
-    const std::string id = sandbox.id;
-    const auto pod = co_await runtime_.sandbox_stats(id);
-    if (pod) add_memory_usage(out, *pod);  // without cgroups, its processes were counted
+  for (const auto& [id, pod] : *pods) {  // without cgroups, their processes were counted
+    if (pod.usage) add_memory_usage(out, *pod.usage);
   }
   co_return out;
 }
@@ -196,8 +215,12 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 }
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
+  const auto sizes = only_cpu_and_memory ? nullptr : file_sizes();
+  auto containers = co_await measure_containers(StatsDetail::cpu_and_memory, sizes.get());
+  const MeasuredPods pods = co_await measure_pods(StatsDetail::processes, std::move(containers));
+  // After the pods, whose layers can take seconds to scan: the node's rate needs an exact time.
   const Signals host = co_await measure_signals(env_, &options_, &runtime_);
-  const auto node_usage = co_await measure_node(host.node);
+  const auto node_usage = co_await measure_node(host.node, &pods);
   const WallTime at = env_.clock->wall();
   Document<statsapi::Summary> out;
   set_node_stats(out.edit().node(), host.node, node_usage, at);
@@ -214,20 +237,16 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto process = out.edit().node().system_containers().add().set_name("kubelet");
   set_usage_stats(process.set_start_time(format_time(started_at_)), own,
                   update_cpu_rate("kubelet", own));
-  co_await add_pod_stats(&out, host, only_cpu_and_memory);
+  co_await add_pod_stats(&out, &pods, host, sizes.get());
   // Only now do all pods have a recent sample.
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
   co_return std::move(out).release();
 }
 
-Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
-                                        bool only_cpu_and_memory) {
+Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary,
+                                        const MeasuredPods* pods, Signals host, FileSizes* sizes) {
   Document<statsapi::Summary>& out = *summary;
-  const auto sizes = only_cpu_and_memory ? nullptr : file_sizes();
-  std::map<std::string, std::vector<ContainerUsage>> containers;  // by sandbox
-  if (auto all = co_await measure_containers(sizes.get())) {
-    for (ContainerUsage& c : *all) containers[c.sandbox_id].push_back(std::move(c));
-  }
+  const bool only_cpu_and_memory = sizes == nullptr;
   const WallTime at = env_.clock->wall();
   runtime::Usage all_pods{{}, at};
   std::uint64_t pods_rate = 0;
@@ -240,29 +259,29 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary, Si
   std::map<std::string, PodPtr> specs;
   for (const PodPtr& spec : pods_()) specs[spec->uid()] = spec;
   out.edit().pods().reset();
-  for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
-    if (sandbox.state != runtime::SandboxState::ready) continue;
+  for (const auto& [id, measured] : *pods) {
+    const SandboxStatus& sandbox = measured.sandbox;
     const auto pod = out.edit().pods().add();
     pod.pod_ref()
         .set_name(sandbox.config.name)
         .set_namespace(sandbox.config.name_space)
         .set_uid(sandbox.config.uid);
     pod.set_start_time(format_time(sandbox.created_at)).containers().reset();
-    for (const ContainerUsage& c : containers[sandbox.id]) {
+    for (const ContainerUsage& c : measured.containers) {
       const auto container = pod.containers().add();
       set_container_stats(container, c);
       if (only_cpu_and_memory) continue;
       set_disk_stats(container.rootfs(), host.layer_disk, c.writable_layer, sizes->at);
     }
-    const std::string id = sandbox.id;
-    if (const auto usage = co_await runtime_.sandbox_stats(id)) {
+    if (const auto& usage = measured.usage) {
       const std::uint64_t rate = update_cpu_rate(id, *usage);
       set_usage_stats(pod, *usage, rate);
       pod.process_stats().set_process_count(usage->processes);
       pods_rate += rate;
       add_memory_usage(all_pods, *usage);
-      const std::uint64_t before = std::exchange(samples_[id].counted, usage->cpu_nanoseconds);
-      pods_cpu_ += usage->cpu_nanoseconds - std::min(before, usage->cpu_nanoseconds);
+      std::uint64_t& counted = samples_[id].counted;  // a later scrape may have overtaken this one
+      if (usage->cpu_nanoseconds > counted)
+        pods_cpu_ += usage->cpu_nanoseconds - std::exchange(counted, usage->cpu_nanoseconds);
     }
     if (only_cpu_and_memory) continue;
     if (!networks[id].empty()) set_network_stats(pod.network(), networks[id], at);

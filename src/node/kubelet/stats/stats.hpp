@@ -85,15 +85,27 @@ class StatsProvider {
   // Returns those that have not expired. A scrape adds what it misses.
   std::shared_ptr<FileSizes> file_sizes();
   // The running containers. Without `sizes`, those of their writable layers are 0.
-  Task<Result<std::vector<runtime::ContainerUsage>>> measure_containers(FileSizes* sizes);
+  Task<Result<std::vector<runtime::ContainerUsage>>> measure_containers(runtime::StatsDetail detail,
+                                                                        FileSizes* sizes);
+  struct MeasuredPod {
+    runtime::SandboxStatus sandbox;
+    Result<runtime::Usage> usage;
+    std::vector<runtime::ContainerUsage> containers{};  // the running ones
+  };
+  using MeasuredPods = std::map<std::string, MeasuredPod>;  // by sandbox
+  // Measures the ready sandboxes, and gives each its share of `containers`. Those are measured
+  // first, so that no container has used more CPU time than its pod.
+  Task<MeasuredPods> measure_pods(runtime::StatsDetail detail,
+                                  Result<std::vector<runtime::ContainerUsage>> containers);
   // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t update_cpu_rate(const std::string& key, const runtime::Usage& usage);
-  // Also adds their sum, as the system container "pods".
-  Task<void> add_pod_stats(Document<statsapi::Summary>* summary, Signals host,
-                           bool only_cpu_and_memory);
+  // Also adds their sum, as the system container "pods". Without `sizes`, it adds only CPU and
+  // memory.
+  Task<void> add_pod_stats(Document<statsapi::Summary>* summary, const MeasuredPods* pods,
+                           Signals host, FileSizes* sizes);
   // The node's CPU and memory usage. It is that of `host`, except with Options::shares_host.
   // Empty if unknown.
-  Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
+  Task<std::optional<runtime::Usage>> measure_node(NodeUsage host, const MeasuredPods* pods);
   void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
                       std::optional<runtime::Usage> node_usage, WallTime at);
   void set_container_stats(api::Editor<statsapi::ContainerStats> out,

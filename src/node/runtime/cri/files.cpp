@@ -56,7 +56,8 @@ Result<void> limit_kubepods(sys::Cgroups& cgroups, const Resources& resources) {
   const std::string group = qos_cgroup("guaranteed");
   sys::CgroupLimits limits = cgroup_limits(resources);
   // Without limits, only those of an earlier run have to be lifted.
-  if (limits.memory_bytes < 0 && limits.pids < 0 && !cgroups.stats(group)) return {};
+  const bool unlimited = limits.memory_bytes < 0 && limits.pids < 0;
+  if (unlimited && !cgroups.stats(group, StatsDetail::cpu_and_memory)) return {};
   limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
   SKIFF_CHECK(cgroups.create(group));
   return cgroups.set_limits(group, limits);

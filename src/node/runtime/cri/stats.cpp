@@ -1,6 +1,7 @@
 // Resource usage of containers and pod sandboxes.
 #include "cri/runtime_impl.hpp"
 
+#include "cri/cgroup_usage.hpp"
 #include "skiff/lib/base/files.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/linux/file_tree.hpp"
@@ -24,6 +25,7 @@ sys::TreeUsage layer_usage(const Layout& layout, const std::string& id) {
 }  // namespace
 
 Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id,
+                                                                       StatsDetail detail,
                                                                        LayerSizes layers) {
   std::vector<StatsTarget> targets;
   for (const auto& [id, c] : containers_) {
@@ -39,11 +41,11 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     targets.push_back(std::move(target));
   }
   // Rates need the time of each reading, and scanning the layers between them can take seconds.
-  auto work = [targets, layers, layout = layout_, clock = env_.clock,
+  auto work = [targets = std::move(targets), detail, layers, layout = layout_, clock = env_.clock,
                cgroups = cgroups_.get()]() mutable {
     std::vector<ContainerUsage> out;
     for (auto& target : targets) {
-      auto stats = cgroups->stats(target.group);
+      auto stats = cgroups->stats(target.group, detail);
       if (!stats) continue;  // the container has exited
       target.usage.usage = Usage{std::move(*stats), clock->wall()};
       if (layers == LayerSizes::measured)
@@ -52,17 +54,16 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     }
     return out;
   };
-  co_return co_await env_.blocking->run(work);
+  co_return co_await env_.blocking->run(std::move(work));
 }
 
-Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
-  SKIFF_CO_TRY(auto sandbox, find_sandbox(id));
-  co_return co_await env_.blocking->run([group = pod_cgroup(sandbox->status.config),
-                                         clock = env_.clock,
-                                         cgroups = cgroups_.get()]() -> Result<Usage> {
-    SKIFF_TRY(auto stats, cgroups->stats(group));
-    return Usage{std::move(stats), clock->wall()};
-  });
+Task<std::vector<Result<Usage>>> RuntimeImpl::sandbox_stats(std::vector<std::string> ids,
+                                                            StatsDetail detail) {
+  const auto find = [this](const std::string& id) -> Result<PodCgroup> {
+    SKIFF_TRY(const auto sandbox, find_sandbox(id));
+    return PodCgroup{cgroups_.get(), pod_cgroup(sandbox->status.config)};
+  };
+  return read_cgroup_usage(env_, std::move(ids), find, detail);
 }
 
 Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {

@@ -1,6 +1,7 @@
 // The calls that change or enter a CRI runtime's sandboxes and containers.
 #include <unistd.h>
 
+#include "cri/cgroup_usage.hpp"
 #include "cri/files.hpp"
 #include "remote/host_files.hpp"
 #include "remote/remote_runtime.hpp"
@@ -23,9 +24,10 @@ Error runtime_failure(Error error) {
 // Empty for a container in a sandbox such as gVisor, which has no processes on the host.
 std::optional<sys::CgroupStats> container_cgroup_stats(const sys::Cgroups& cgroups,
                                                        const std::string& pod,
-                                                       const std::string& id) {
+                                                       const std::string& id, StatsDetail detail) {
   for (const std::string& name : {id, "cri-containerd-" + id + ".scope"}) {
-    Result<sys::CgroupStats> stats = cgroups.stats(pod + "/" + name);
+    Result<sys::CgroupStats> stats =
+        cgroups.stats(pod + "/" + name, std::max(detail, StatsDetail::processes));
     if (stats && stats->threads > 0) return std::move(*stats);
   }
   return std::nullopt;
@@ -330,6 +332,7 @@ Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port
 // Cgroups come first: they have more figures than the CRI, and eviction must work without an
 // answer.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id,
+                                                                         StatsDetail detail,
                                                                          LayerSizes /*layers*/) {
   const v1::ListContainerStatsRequest request{sandbox_id};
   const auto reply = co_await client_.query<grpc::ListOf<v1::ContainerStats>>(
@@ -345,9 +348,9 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
     const auto sandbox = sandboxes_.find(c.sandbox_id);
     if (c.state != ContainerState::running || sandbox == sandboxes_.end()) continue;
     SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox->second.config));
-    const std::optional<sys::CgroupStats> measured =
-        co_await env_.blocking->run([cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
-          return container_cgroup_stats(*cgroups, pod, id);
+    const std::optional<sys::CgroupStats> measured = co_await env_.blocking->run(
+        [cgroups, detail, pod = pod_cgroup(sandbox->second.config), id = c.id] {
+          return container_cgroup_stats(*cgroups, pod, id, detail);
         });
     const v1::ContainerStats& stats = reported[c.id];
     if (!measured && !stats.cpu) continue;
@@ -360,17 +363,19 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
   co_return out;
 }
 
-Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
-  SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
-  SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
-  co_return co_await env_.blocking->run([&, clock = env_.clock]() -> Result<Usage> {
-    SKIFF_TRY(auto stats, cgroups->stats(pod_cgroup(sandbox.config)));
-    return Usage{std::move(stats), clock->wall()};
-  });
+Task<std::vector<Result<Usage>>> RemoteRuntime::sandbox_stats(std::vector<std::string> ids,
+                                                              StatsDetail detail) {
+  const auto find = [this](const std::string& id) -> Result<PodCgroup> {
+    SKIFF_TRY(const SandboxStatus sandbox, sandbox_status(id));
+    SKIFF_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
+    return PodCgroup{cgroups, pod_cgroup(sandbox.config)};
+  };
+  return read_cgroup_usage(env_, std::move(ids), find, detail);
 }
 
 Task<Result<SandboxDiskUsage>> RemoteRuntime::disk_usage(std::string sandbox_id) {
-  SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id, LayerSizes::measured));
+  SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id, StatsDetail::cpu_and_memory,
+                                                        LayerSizes::measured));
   SandboxDiskUsage out;
   for (const ContainerUsage& c : all) out.containers[c.name] = c.writable_layer;
   co_return out;

@@ -40,8 +40,10 @@ class RemoteRuntime final : public Runtime {
   Task<Result<std::unique_ptr<Stream>>> attach(std::string id, bool with_stdin) override;
   Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) override;
   Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id,
+                                                            StatsDetail detail,
                                                             LayerSizes layers) override;
-  Task<Result<Usage>> sandbox_stats(std::string id) override;
+  Task<std::vector<Result<Usage>>> sandbox_stats(std::vector<std::string> ids,
+                                                 StatsDetail detail) override;
   Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) override;
 
  private:

@@ -129,8 +129,8 @@ class SystemdSlices final : public sys::Cgroups {
   sys::CgroupEntry entry(const std::string& group) const override {
     return files_->entry(path_of(group));
   }
-  Result<sys::CgroupStats> stats(const std::string& group) const override {
-    return files_->stats(path_of(group));
+  Result<sys::CgroupStats> stats(const std::string& group, sys::StatsDetail detail) const override {
+    return files_->stats(path_of(group), detail);
   }
   Result<std::vector<pid_t>> processes(const std::string& group) const override {
     return files_->processes(path_of(group));

@@ -157,10 +157,14 @@ class FakeRuntime : public runtime::Runtime {
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
   Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override { co_return layers; }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string,
+                                                                     runtime::StatsDetail,
                                                                      runtime::LayerSizes) override {
     co_return refused();
   }
-  Task<Result<runtime::Usage>> sandbox_stats(std::string) override { co_return refused(); }
+  Task<std::vector<Result<runtime::Usage>>> sandbox_stats(std::vector<std::string> ids,
+                                                          runtime::StatsDetail) override {
+    co_return std::vector<Result<runtime::Usage>>(ids.size(), refused());
+  }
   Task<std::optional<runtime::RuntimeEvent>> next_event() override { co_return std::nullopt; }
 
  private:

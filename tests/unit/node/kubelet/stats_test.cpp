@@ -13,9 +13,17 @@ using namespace skiff::kubelet;
 struct MeasuredRuntime final : builders::FakeRuntime {
   using FakeRuntime::FakeRuntime;
   std::vector<runtime::SandboxStatus> list_sandboxes() const override { return listed; }
-  Task<Result<runtime::Usage>> sandbox_stats(std::string) override { co_return usage; }
+  Task<std::vector<Result<runtime::Usage>>> sandbox_stats(std::vector<std::string> ids,
+                                                          runtime::StatsDetail) override {
+    ++pod_readings;
+    std::vector<Result<runtime::Usage>> out(ids.size(), usage);
+    for (std::size_t i = 0; i < ids.size(); ++i) {
+      if (ids[i] == without_cgroup) out[i] = unavailable("no cgroup");
+    }
+    co_return out;
+  }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(
-      std::string, runtime::LayerSizes layers) override {
+      std::string, runtime::StatsDetail, runtime::LayerSizes layers) override {
     last_layers = layers;
     std::vector<runtime::ContainerUsage> out;
     const std::uint64_t bytes = layers == runtime::LayerSizes::measured ? layer_bytes : 0;
@@ -29,6 +37,8 @@ struct MeasuredRuntime final : builders::FakeRuntime {
   std::string container = "c1";
   std::uint64_t layer_bytes = 0;
   runtime::LayerSizes last_layers{};
+  std::string without_cgroup;
+  int pod_readings = 0;
 };
 
 Task<void> summarize(StatsProvider* stats, Value* out) { *out = co_await stats->summary(false); }
@@ -98,6 +108,59 @@ TEST_CASE("with many pods, the sizes of files are up to a minute old, and the us
   measured.container = "restarted";
   CHECK(size_after_writing(3, 21s) == 3);
   CHECK(size_after_writing(4, 1s) == 4);
+}
+
+TEST_CASE("a summary reads all ready pods at once, and an unreadable one affects no other") {
+  builders::Node node("{containers: [{name: a, " + builders::kDemo + "}]}");
+  node.start();
+  node.options.shares_host = true;  // the node's usage then includes that of its pods
+  MeasuredRuntime measured(node.loop.env);
+  for (const char* id : {"a", "b", "c", "d"}) {
+    auto& sandbox = measured.listed.emplace_back(node.runtime.sandboxes.begin()->second);
+    sandbox.id = sandbox.config.name = id;
+  }
+  measured.listed[0].state = runtime::SandboxState::not_ready;
+  measured.without_cgroup = "c";
+  measured.usage.memory_usage = 5;
+  StatsProvider stats(node.loop.env, node.options, measured, node.images, node.volumes,
+                      [] { return std::vector<PodPtr>(); });
+  Value value;
+  node.tasks.group.spawn("summary", summarize(&stats, &value));
+  node.loop.run(1s);
+  std::map<std::string, std::int64_t> memory;
+  for (const auto pod : statsapi::Summary(value).pods()) {
+    memory[std::string(pod.pod_ref().name())] = pod.memory().usage_bytes();
+    CHECK(pod.containers().size() == 1);
+  }
+  CHECK(memory == std::map<std::string, std::int64_t>{{"b", 5}, {"c", 0}, {"d", 5}});
+  CHECK(measured.pod_readings == 1);
+}
+
+TEST_CASE("a scrape that another has overtaken counts no CPU time twice") {
+  builders::Node node("{containers: [{name: a, " + builders::kDemo + "}]}");
+  node.start();
+  MeasuredRuntime measured(node.loop.env);
+  measured.listed.push_back(node.runtime.sandboxes.begin()->second);
+  StatsProvider stats(node.loop.env, node.options, measured, node.images, node.volumes,
+                      [] { return std::vector<PodPtr>(); });
+  Value value;
+  for (const std::uint64_t nanoseconds : {70U, 50U, 80U}) {
+    measured.usage.at = node.loop.clock.wall();
+    measured.usage.cpu_nanoseconds = nanoseconds;
+    node.tasks.group.spawn("summary", summarize(&stats, &value));
+    node.loop.run(1s);
+  }
+  const auto system = statsapi::Summary(value).node().system_containers();
+  CHECK(find_named(system, "pods").cpu().usage_core_nano_seconds() == 80);
+}
+
+TEST_CASE("the values of labels are escaped") {
+  Exposition out;
+  out.add({"m", "Help."}, {{"a", "\"x\\\ny\""}, {"b", ""}, {"c", "plain"}}, 1);
+  CHECK(out.text() ==
+        "# HELP m Help.\n# TYPE m gauge\n"
+        R"(m{a="\"x\\\ny\"",b="",c="plain"} 1)"
+        "\n");
 }
 
 TEST_CASE("only OOM kills for the whole machine are reported") {

@@ -317,7 +317,7 @@ TEST_CASE("cgroup statistics") {
       "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n";
   one.system.files["/cg/pids/skiff/g/pids.current"] = "4\n";
   one.system.files["/cg/pids/skiff/g/cgroup.procs"] = "70\n74\n";
-  auto s = v1.stats("g");
+  auto s = v1.stats("g", StatsDetail::all);
   REQUIRE(s.has_value());
   CHECK(s->cpu_nanoseconds == 123456789);
   CHECK(s->memory_working_set == 3000);
@@ -328,7 +328,14 @@ TEST_CASE("cgroup statistics") {
   CHECK(s->oom_kills == 3);
   CHECK(s->threads == 4);
   CHECK(s->processes == 2);
-  CHECK(v1.stats("absent").has_error());
+  CHECK(v1.stats("absent", StatsDetail::all).has_error());
+  s = v1.stats("g", StatsDetail::processes);
+  CHECK(s.value().processes == 2);
+  CHECK(s.value().oom_kills == 0);
+  s = v1.stats("g", StatsDetail::cpu_and_memory);
+  CHECK(s.value().cpu_nanoseconds == 123456789);
+  CHECK(s.value().memory_working_set == 3000);
+  CHECK(s.value().threads == 0);
 
   V2 two;
   CgroupsImpl v2(two.system, two.layout, "/skiff");
@@ -337,7 +344,7 @@ TEST_CASE("cgroup statistics") {
   two.system.files["/cg/skiff/g/memory.max"] = "max\n";
   two.system.files["/cg/skiff/g/memory.stat"] = "anon 700\nfile 2\ninactive_file 6000\n";
   two.system.files["/cg/skiff/g/memory.events"] = "low 0\noom 1\noom_kill 1\n";
-  s = v2.stats("g");
+  s = v2.stats("g", StatsDetail::all);
   REQUIRE(s.has_value());
   CHECK(s->cpu_nanoseconds == 2'500'000);
   CHECK(s->memory_working_set == 0);
