@@ -2,8 +2,8 @@
 
 namespace skiff::runtime {
 
-Task<std::vector<Result<Usage>>> read_cgroup_usage(Env env, std::vector<std::string> ids, FindPodCgroup find,
-                                                   StatsDetail detail) {
+Task<std::vector<Result<Usage>>> read_cgroup_usage(Env env, std::vector<std::string> ids,
+                                                   FindPodCgroup find, StatsDetail detail) {
   std::vector<Result<Usage>> out;
   if (ids.empty()) co_return out;
   std::vector<Result<PodCgroup>> pods;

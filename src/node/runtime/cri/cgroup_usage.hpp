@@ -16,7 +16,7 @@ struct PodCgroup {
 using FindPodCgroup = std::function<Result<PodCgroup>(const std::string& sandbox_id)>;
 
 // Implements Runtime::sandbox_stats(), with one job for all pods. `find` runs on the loop.
-Task<std::vector<Result<Usage>>> read_cgroup_usage(Env env, std::vector<std::string> ids, FindPodCgroup find,
-                                                   StatsDetail detail);
+Task<std::vector<Result<Usage>>> read_cgroup_usage(Env env, std::vector<std::string> ids,
+                                                   FindPodCgroup find, StatsDetail detail);
 
 }  // namespace skiff::runtime
