@@ -16,25 +16,12 @@ std::string number(double value) {
   return fmt::format("{:.15g}", value);  // 15 digits keep the fraction of a Unix time
 }
 
-void append_escaped(std::string& out, std::string_view value) {
-  for (const char c : value) {
-    if (c == '\\' || c == '"') out += '\\';
-    if (c == '\n') {
-      out += "\\n";
-    } else {
-      out += c;
-    }
-  }
-}
-
 // `a="1",b="2"`, without braces.
 std::string labels_of(const std::vector<std::string>& names, const LabelValues& values) {
   std::string out;
   for (std::size_t i = 0; i < names.size(); ++i) {
     if (i > 0) out += ',';
-    out += names[i] + "=\"";
-    append_escaped(out, values[i]);
-    out += '"';
+    append_label(out, names[i], values[i]);
   }
   return out;
 }
@@ -53,6 +40,15 @@ void append_sample(std::string& out, std::string_view name, std::string_view lab
 }
 
 }  // namespace
+
+void append_label(std::string& out, std::string_view name, std::string_view value) {
+  out.append(name).append("=\"");
+  for (const char c : value) {
+    if (c == '\\' || c == '"' || c == '\n') out += '\\';
+    out += c == '\n' ? 'n' : c;
+  }
+  out += '"';
+}
 
 Histogram::Histogram(std::vector<double> bounds)
     : bounds_(std::move(bounds)),

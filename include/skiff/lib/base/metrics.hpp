@@ -18,6 +18,9 @@ namespace skiff::metrics {
 // Label values in the order of the family's label names.
 using LabelValues = std::vector<std::string>;
 
+// Appends `name="value"`, with the value escaped.
+void append_label(std::string& out, std::string_view name, std::string_view value);
+
 class Counter {
  public:
   void add(double amount = 1) noexcept { value_.fetch_add(amount, std::memory_order_relaxed); }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include "skiff/lib/base/metrics.hpp"
 #include "skiff/lib/pki/certificate.hpp"
 #include "stats/stats.hpp"
 
@@ -249,18 +250,7 @@ void Exposition::add(const Metric& metric, const Labels& labels, double value,
   char separator = '{';
   for (const auto& [label, text] : labels) {
     out += std::exchange(separator, ',');
-    out.append(label).append("=\"");
-    std::string_view rest = text;
-    const auto is_special = [](char c) { return c == '"' || c == '\\' || c == '\n'; };
-    for (;;) {
-      const auto plain =
-          static_cast<std::size_t>(std::ranges::find_if(rest, is_special) - rest.begin());
-      out += rest.substr(0, plain);
-      if (plain == rest.size()) break;
-      out += {'\\', rest[plain] == '\n' ? 'n' : rest[plain]};
-      rest.remove_prefix(plain + 1);
-    }
-    out += '"';
+    metrics::append_label(out, label, text);
   }
   out += fmt::format("{} {}", labels.empty() ? "" : "}", value);
   if (at) out += fmt::format(" {}", at->time_since_epoch() / 1ms);

@@ -217,7 +217,8 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto sizes = only_cpu_and_memory ? nullptr : file_sizes();
   auto containers = co_await measure_containers(StatsDetail::cpu_and_memory, sizes.get());
-  const MeasuredPods pods = co_await measure_pods(StatsDetail::processes, std::move(containers));
+  const auto detail = only_cpu_and_memory ? StatsDetail::cpu_and_memory : StatsDetail::processes;
+  const MeasuredPods pods = co_await measure_pods(detail, std::move(containers));
   // After the pods, whose layers can take seconds to scan: the node's rate needs an exact time.
   const Signals host = co_await measure_signals(env_, &options_, &runtime_);
   const auto node_usage = co_await measure_node(host.node, &pods);
@@ -276,7 +277,7 @@ Task<void> StatsProvider::add_pod_stats(Document<statsapi::Summary>* summary,
     if (const auto& usage = measured.usage) {
       const std::uint64_t rate = update_cpu_rate(id, *usage);
       set_usage_stats(pod, *usage, rate);
-      pod.process_stats().set_process_count(usage->processes);
+      if (!only_cpu_and_memory) pod.process_stats().set_process_count(usage->processes);
       pods_rate += rate;
       add_memory_usage(all_pods, *usage);
       std::uint64_t& counted = samples_[id].counted;  // a later scrape may have overtaken this one

@@ -74,6 +74,7 @@ TEST_CASE("the summary has system containers, stalls, logs and volumes") {
   CHECK(pod.containers()[0].rootfs().inodes_used() == 3);
   CHECK(pod.volume()[0].inodes_used() == 4);  // the file, its directory, and a link to each
   CHECK(pod.ephemeral_storage().inodes_used() >= 4);
+  CHECK(pod.has_process_stats());
   CHECK(read().node().has_network());
   CHECK(measured.last_layers == runtime::LayerSizes::measured);
   const auto without_disks = [&]() -> Task<void> { value = co_await stats.summary(true); };
@@ -81,6 +82,7 @@ TEST_CASE("the summary has system containers, stalls, logs and volumes") {
   node.loop.run(10s);
   CHECK(measured.last_layers == runtime::LayerSizes::omitted);
   CHECK_FALSE(statsapi::Summary(value).pods()[0].containers()[0].has_rootfs());
+  CHECK_FALSE(statsapi::Summary(value).pods()[0].has_process_stats());
   measured.listed.clear();
   const auto system = read().node().system_containers();
   CHECK(find_named(system, "kubelet").memory().rss_bytes() > 0);
