@@ -185,3 +185,31 @@ def test_a_build_starts_afresh_after_an_update_of_its_inputs(checkout, updated):
     versions[updated] += 1
     assert cleans() == (updated != "vim")
     assert not cleans()
+
+
+def test_each_build_tries_the_dashboard_again_until_its_packages_are_available(checkout):
+    module = "src/features/dashboard"
+    shutil.copytree(ROOT / module, checkout / module)
+    shutil.copytree(ROOT / "web", checkout / "web", ignore=shutil.ignore_patterns("node_modules"))
+    (checkout / "CMakeLists.txt").write_text(
+        "cmake_minimum_required(VERSION 4.4)\nproject(page NONE)\n"
+        f"add_custom_target(skiff_dashboard ALL)\ninclude({module}/module.cmake)\n"
+    )
+    stand_in(checkout, "node", 'for dist; do :; done; mkdir -p "$dist"; echo page >"$dist/index.html"')
+    run("cmake", "-G", "Ninja", "-B", "build", cwd=checkout)
+    source = checkout / "build/generated/web/assets.cpp"
+
+    def tries(npm):
+        stand_in(checkout, "npm", npm)
+        (checkout / "calls").write_text("")
+        run("cmake", "--build", "build", cwd=checkout, env={"PATH": f"{checkout}/bin:{os.environ['PATH']}"})
+        return text_of(checkout / "calls") != ""
+
+    for lock in "first", "changed":
+        (checkout / "web/package-lock.json").write_text(lock)
+        assert tries("exit 1") and "skiff_page_asset0" not in text_of(source)
+        written = source.stat().st_mtime_ns
+        assert tries("exit 1") and tries("exit 1")
+        assert source.stat().st_mtime_ns == written  # or each build would link again
+        assert tries("mkdir -p node_modules") and "skiff_page_asset0" in text_of(source)
+        assert not tries("exit 1")

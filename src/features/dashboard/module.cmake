@@ -6,7 +6,7 @@ set(page_files ${CMAKE_SOURCE_DIR}/web/index.html ${CMAKE_SOURCE_DIR}/web/vite.c
     ${CMAKE_SOURCE_DIR}/web/package.json ${CMAKE_SOURCE_DIR}/web/package-lock.json)
 set(page_assets ${CMAKE_BINARY_DIR}/generated/web/assets.cpp)
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/web)
-add_custom_command(OUTPUT ${page_assets}
+add_custom_command(OUTPUT ${page_assets} ${CMAKE_BINARY_DIR}/generated/web/dist/index.html
   COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/src/features/dashboard/tool/build_dashboard.py ${CMAKE_SOURCE_DIR}/web ${page_assets}
   DEPENDS ${page_sources} ${page_files} ${CMAKE_SOURCE_DIR}/src/features/dashboard/tool/build_dashboard.py
   COMMENT "Building the dashboard")

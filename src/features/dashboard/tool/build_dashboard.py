@@ -1,11 +1,10 @@
 """Builds web/ with npm and embeds the compressed files in C++: build_dashboard.py WEB OUTPUT.
 
 If the packages are unavailable (no npm, no network), the output contains no dashboard and the
-reason is printed once. The output is then backdated, so that the next build tries again."""
+reason is printed once. The folder `dist` beside the output is then missing, so that the next build tries again."""
 import fcntl
 import gzip
 import hashlib
-import os
 import pathlib
 import shutil
 import subprocess
@@ -110,8 +109,10 @@ def main():
     why = build(web, output)
     if why:
         print(f"skiff is built without the dashboard (skiff open): {why}", file=sys.stderr)
-        output.write_text(source_of([], output.parent))
-        os.utime(output, (0, 0))
+        shutil.rmtree(output.parent / "dist", ignore_errors=True)
+        empty = source_of([], output.parent)
+        if not output.exists() or output.read_text() != empty:
+            output.write_text(empty)
 
 
 if __name__ == "__main__":
