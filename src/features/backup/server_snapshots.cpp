@@ -206,7 +206,7 @@ Task<Result<SnapshotContents>> ServerSnapshots::upload_with_volumes(s3::Bucket* 
   if (uploaded) co_return std::move(*contents);
   // The next attempt may succeed whole. And a lost reply must not get a complete object replaced.
   constexpr Code kPassing[] = {Code::canceled, Code::unavailable, Code::timeout, Code::not_found};
-  if (std::ranges::contains(kPassing, uploaded.error().code)) co_return uploaded.error();
+  if (std::ranges::count(kPassing, uploaded.error().code) > 0) co_return uploaded.error();
   failure = uploaded.error();  // the bucket may have room for the objects
   SKIFF_CO_CHECK(co_await upload_stream(bucket, key, write));
   co_return std::move(*contents);

@@ -25,7 +25,7 @@ bool is_loopback_name(std::string_view name) {
 // /apis/GROUP, is NS or NAME.
 bool is_name(const std::vector<std::string_view>& segments, std::size_t i) {
   // Servers differ in whether they count empty segments.
-  if (std::ranges::contains(segments, std::string_view())) return false;
+  if (std::ranges::count(segments, std::string_view()) > 0) return false;
   if (segments[0] != "api" && segments[0] != "apis") return false;
   const std::size_t resource = segments[0] == "api" ? 2 : 3;
   return i == resource + 1 || (i == resource + 3 && segments[resource] == "namespaces");

@@ -23,7 +23,7 @@ constexpr std::string_view kRoutineStatus[] = {"conditions", "containerStatuses"
 api::Value lasting_status(const api::Object& object) {
   api::Value out = api::Value::object();
   for (const auto& [name, value] : object.root()["status"].members()) {
-    if (!std::ranges::contains(kRoutineStatus, name)) out.set(name, value);
+    if (std::ranges::count(kRoutineStatus, name) == 0) out.set(name, value);
   }
   return out;
 }

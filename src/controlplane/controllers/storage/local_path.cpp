@@ -69,8 +69,8 @@ bool has_yet_to_name_lost_claims(corev1::Node node) {
 }
 
 bool has_lost_data_of(corev1::Node node, Pvc claim) {
-  return std::ranges::contains(split(node.annotations()[wellknown::kLostClaims], ','),
-                               claim.key().to_string());
+  return std::ranges::count(split(node.annotations()[wellknown::kLostClaims], ','),
+                            claim.key().to_string()) > 0;
 }
 
 // Keys with a namespace are claims, the others volumes.

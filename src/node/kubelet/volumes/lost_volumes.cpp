@@ -100,7 +100,7 @@ Task<Result<void>> LostClaimReporter::report(Ptr<corev1::Node> node) {
   if (is_restore_checked(*node)) {
     // The list can only shrink, when a directory is adopted or removed.
     const auto named = split(before, ',');
-    std::erase_if(records, [&](const auto& r) { return !std::ranges::contains(named, r.claim); });
+    std::erase_if(records, [&](const auto& r) { return std::ranges::count(named, r.claim) == 0; });
   } else {
     SKIFF_CO_TRY(records, co_await select_lost(&client_, options_.node_name, std::move(records)));
   }
