@@ -160,12 +160,11 @@ void print_images(const ImageList& list) {
   }
 }
 
-constexpr int kNodeAttempts = 100;
-constexpr Duration kNodeRetryDelay = 100ms;
+constexpr Duration kNodeStartTimeout = 10s;
+constexpr Duration kNodeRetryDelay = 10ms;  // a whole start takes a few tenths of a second
 
-Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
-  http::Client http(env, http::ClientOptions{.tls = access->tls});
-  const auto response = co_await http.request({.url = access->server + "/livez", .timeout = 5s});
+Task<bool> is_reachable(http::Client* http, std::string server) {
+  const auto response = co_await http->request({.url = server + "/livez", .timeout = 5s});
   co_return response.has_value();
 }
 
@@ -192,8 +191,10 @@ Task<Result<std::optional<ImageList>>> call_local_kubelet(Env env, Arguments arg
     return !response && response.error().reason == ErrorReason::from_errno(ECONNREFUSED);
   };
   // At startup, the API server is ready shortly before the kubelet.
-  for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);
-       ++i) {
+  http::Client api_server(env, http::ClientOptions{.tls = access.tls});
+  const TimePoint deadline = env.clock->now() + kNodeStartTimeout;
+  while (node_unavailable() && env.clock->now() < deadline &&
+         co_await is_reachable(&api_server, access.server)) {
     co_await env.clock->sleep_for(kNodeRetryDelay);
     response = co_await http.request(request);
   }
@@ -289,7 +290,7 @@ Task<Result<ImageList>> run_offline(Env env, std::string data_dir, NodeCall call
 // Calls this machine's server or agent, or its image store if it is not running.
 Task<Result<ImageList>> call_own_node(Env env, Arguments args, NodeCall call) {
   // A starting node locks the image store shortly before it listens.
-  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeRetryDelay;
+  const TimePoint deadline = env.clock->now() + kNodeStartTimeout;
   while (env.clock->now() < deadline) {
     SKIFF_CO_TRY(auto response, co_await call_local_kubelet(env, args, call));
     if (response) co_return std::move(*response);
