@@ -9,6 +9,7 @@
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -39,8 +40,11 @@ Finding check_namespaces() {
 }
 
 Finding check_user_namespaces() {
-  int error = run_in_child([] { return ::unshare(CLONE_NEWUSER) == 0 ? 0 : errno; });
-  return finding("user namespaces", error, "can be created",
+  // As the shim does. unshare() would also fail in a process with several threads.
+  const pid_t child = real_system().fork_into(CLONE_NEWUSER, -1, nullptr);
+  if (child == 0) ::_exit(0);
+  if (child > 0) ::waitpid(child, nullptr, 0);
+  return finding("user namespaces", child < 0 ? -child : 0, "can be created",
                  "pods with hostUsers: false cannot run; set sysctl user.max_user_namespaces "
                  "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
 }

@@ -11,7 +11,7 @@ import pytest
 import debian
 import sandbox
 import tools
-from common import SANITIZER, TIMEOUT, run, wait_for
+from common import TIMEOUT, run, wait_for
 from images import Registry, busybox_rootfs, digest, docker_archive
 from local_clusters import LocalUser, fetch
 from manifests import busybox_pod, deployment, service
@@ -276,12 +276,8 @@ def test_commands_find_the_current_cluster(dev, api):
     assert "node-1" in dev.run("env", "-u", "HOME", "-C", "/", dev.binary, "kubectl", "get", "nodes").stdout
     tags = [tag for image in json.loads(dev.skiff("image ls -o json").stdout)["items"] for tag in image["tags"]]
     assert "docker.io/library/tools:1" in tags or "tools:1" in tags
-    if SANITIZER == "thread":  # it starts a thread in a forked child, which then cannot unshare a user namespace
-        output = dev.skiff("check", ok=False).stdout
-        assert output.count("MISS") == 1 and "MISS  user namespaces" in output
-    else:
-        output = dev.skiff("check").stdout
-        assert "meets all requirements" in output
+    output = dev.skiff("check").stdout
+    assert "meets all requirements" in output
     assert "capabilities: granted within the cluster's user namespace" in output
     assert "CIS" in dev.skiff("check security", ok=False).stdout
 
