@@ -200,16 +200,22 @@ Task<void> ContainerRecords::prune(std::string name) {
   }
 }
 
-Task<void> ContainerRecords::read_termination_messages() {
+std::vector<std::string> ContainerRecords::unread_exits() const {
   std::vector<std::string> unread;
   for (const auto& [name, list] : instances_) {
     for (const Instance& instance : list) {
-      if (!termination_messages_.contains(instance.id)) unread.push_back(instance.id);
+      if (termination_messages_.contains(instance.id)) continue;
+      const auto status = status_of(instance.id);
+      if (status && status->state == runtime::ContainerState::exited) unread.push_back(instance.id);
     }
   }
-  for (const std::string& id : unread) {
+  return unread;
+}
+
+Task<void> ContainerRecords::read_termination_messages() {
+  for (const std::string& id : unread_exits()) {
     const auto status = status_of(id);
-    if (!status || status->state != runtime::ContainerState::exited) continue;
+    if (!status || termination_messages_.contains(id)) continue;
     const std::string& name = status->config.name;
     const corev1::Container container = pod_.container(name);
     const bool from_log =
@@ -220,12 +226,12 @@ Task<void> ContainerRecords::read_termination_messages() {
       if (text.empty() && from_log) text = log_tail(exited.log_path, 80, 2048);
       return text;
     };
-    if (container.is_set() && instances_.at(name).back().id == id)
-      count_terminated_container(ctx_.env, *pod_, *status);
+    const bool counts = container.is_set() && instances_.at(name).back().id == id;
     std::string text = co_await ctx_.env.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.
     if (text.empty()) text = reported_message(*pod_, *status);
-    termination_messages_[status->id] = std::move(text);
+    const bool is_first = termination_messages_.try_emplace(id, std::move(text)).second;
+    if (is_first && counts) count_terminated_container(ctx_.env, *pod_, *status);
   }
 }
 

@@ -70,7 +70,9 @@ class ContainerRecords {
   void set_volume_image(const std::string& volume, const std::string& id);
   // Removes all but the two newest instances, with their files.
   Task<void> prune(std::string name);
-  // Reads the termination message of each instance that has exited since the last call.
+  // The IDs of the instances that have exited, and whose termination message has not been read.
+  std::vector<std::string> unread_exits() const;
+  // Reads those messages. Calls may overlap.
   Task<void> read_termination_messages();
 
   // Adds the instances that only the status or the checkpoint knows. Returns the saved

@@ -22,7 +22,9 @@ Task<void> PodWorker::load_checkpoints() {
   // A pod that a reboot has ended must not go through admission, which could reject it.
   Observed observed = observe();
   observed.sandbox_existed = true;
-  if (plan(*pod_, observed).finished) lifecycle.end_termination(status(true));
+  if (!plan(*pod_, observed).finished) co_return;
+  co_await containers_.read_termination_messages();
+  lifecycle.end_termination(status(true));
 }
 
 Task<void> PodWorker::save_terminal_state(CheckpointSync sync) {

@@ -434,16 +434,20 @@ Duration PodWorker::batch_period() const {
 }
 
 void PodWorker::report_progress() {
-  const Duration delay = batch_period();
-  if (delay == 0s) return publish_status();
+  if (batch_period() == 0s) return publish_status();
+  publish_status_soon();
+}
+
+void PodWorker::publish_status_soon() {
   if (std::exchange(status_due_, true)) return;
-  pod_.tasks().spawn(
-      "status", contain(ctx_.env, "kubelet", pod_->key().to_string(), publish_status_after(delay)));
+  pod_.tasks().spawn("status", contain(ctx_.env, "kubelet", pod_->key().to_string(),
+                                       publish_status_after(batch_period())));
 }
 
 Task<void> PodWorker::publish_status_after(Duration delay) {
   co_await ctx_.env.clock->sleep_for(delay);
   status_due_ = false;
+  co_await containers_.read_termination_messages();
   if (!pod_.ending() || has_running_containers()) publish_status();
 }
 
@@ -451,6 +455,9 @@ void PodWorker::publish_status() {
   if (pod_.removed() || pod_.suspended() || pod_.lifecycle().final_status() ||
       api::is_pod_terminal(*pod_))
     return;
+  // A client may act on the first status that shows an exit. The sync that would read the message
+  // may be waiting for a grace period.
+  if (!containers_.unread_exits().empty()) return publish_status_soon();
   StatusPatch current = status(false);
   // A terminal phase frees the pod's resources, so it waits until all containers have stopped.
   if (api::is_terminal_phase(current->phase())) {

@@ -100,6 +100,8 @@ class PodWorker {
   Duration batch_period() const;
   // Calls publish_status(), once in each batch_period().
   void report_progress();
+  // Calls it after that period, and after reading the termination messages.
+  void publish_status_soon();
   Task<void> publish_status_after(Duration delay);
 
   // Admission (pod_admission.cpp).

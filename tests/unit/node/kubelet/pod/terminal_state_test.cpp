@@ -30,6 +30,12 @@ void reboot(Node& node) {
   node.restart_kubelet();
 }
 
+void write_message(const runtime::ContainerStatus& container, const std::string& text) {
+  for (const auto& mount : container.config.mounts) {
+    if (mount.container_path == "/said") std::ofstream(mount.host_path) << text;
+  }
+}
+
 }  // namespace
 
 TEST_CASE("a reboot restarts a running container only if its policy allows") {
@@ -51,9 +57,7 @@ TEST_CASE("a container that exits while it is started reports its termination me
     node.runtime.stop_duration = 5s;  // the sidecar delays the final status
     node.runtime.on_start = [&](const runtime::ContainerStatus& container) {
       if (container.config.name != "a") return;
-      for (const auto& mount : container.config.mounts) {
-        if (mount.container_path == "/said") std::ofstream(mount.host_path) << "done";
-      }
+      write_message(container, "done");
       node.runtime.exit("a", code);
     };
     node.start();
@@ -67,6 +71,38 @@ TEST_CASE("a container that exits while it is started reports its termination me
     }
     CHECK(node.status()["phase"].as_string() == (code == 0 ? "Succeeded" : "Failed"));
   }
+}
+
+TEST_CASE("every status that shows an exit has its message, also if a sync was in progress") {
+  for (const std::string policy : {"Never", "OnFailure"}) {
+    CAPTURE(policy);
+    int exits_shown = 0;
+    Node node("{restartPolicy: " + policy + ", containers: [{name: a, " + kDemo +
+              ", terminationMessagePath: /said}, {name: b, " + kDemo + "}]}");
+    node.pods.add_handler([&](const api::ObjectPtr&, const api::ObjectPtr& pod) {
+      for (const api::Value& container : (*pod)["status"]["containerStatuses"].items()) {
+        if (!container["state"].has("terminated")) continue;
+        CHECK(container["state"]["terminated"]["message"].as_string() == "done");
+        ++exits_shown;
+      }
+    });
+    node.runtime.on_start = [&](const auto&) { node.runtime.create_duration = 10min; };
+    node.start();
+    REQUIRE(node.runtime.newest("b") == nullptr);
+    write_message(*node.runtime.newest("a"), "done");
+    node.exit("a", 0);
+    node.loop.run(5min);  // the slow start of b is reported
+    CHECK(exits_shown > 0);
+  }
+}
+
+TEST_CASE("a pod that a reboot has ended reports its termination message") {
+  Node node("{restartPolicy: Never, containers: [{name: a, terminationMessagePath: /said, " +
+            kDemo + "}]}");
+  node.start();
+  write_message(*node.runtime.newest("a"), "done");
+  reboot(node);
+  CHECK(node.container()["state"]["terminated"]["message"].as_string().ends_with("done"));
 }
 
 TEST_CASE("a terminal pod stays terminal while its status cannot be written") {
