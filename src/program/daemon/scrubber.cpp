@@ -3,6 +3,7 @@
 #include <map>
 
 #include "skiff/lib/base/files.hpp"
+#include "skiff/lib/base/scope_exit.hpp"
 #include "skiff/lib/base/seconds.hpp"
 #include "skiff/lib/base/text.hpp"
 #include "skiff/lib/base/thread_mutex.hpp"
@@ -233,7 +234,14 @@ Task<void> Scrubber::scrub(bool slow_rows) {
   }
 }
 
-Task<void> Scrubber::run() { return race(scrub(false), scrub(true)); }
+Task<void> Scrubber::run() {
+  is_running_ = true;
+  const ScopeExit end([this] {
+    for (Entry& entry : entries_) entry.was_damaged = entry.file.is_damaged();
+    is_running_ = false;
+  });
+  co_await race(scrub(false), scrub(true));
+}
 
 Task<void> Scrubber::finish() {
   for (Entry& entry : entries_) {
@@ -274,7 +282,8 @@ void Scrubber::append_warnings(cmdutil::StatusWarnings& warnings) const {
          suspect + (is_server ? ": take a snapshot, and " : ": ") + "check or replace the disk"});
   }
   for (const Entry& entry : entries_) {
-    if (entry.file.is_damaged()) {
+    const bool has_owner = is_running_ || entry.file.checked_at_stop;
+    if (has_owner ? entry.file.is_damaged() : entry.was_damaged) {
       const std::string& failure = entry.repair_failure;
       warnings.push_back({node + (failure.empty() ? entry.file.name + " is damaged" : failure),
                           suspect + ": " + entry.file.advice});

@@ -219,11 +219,7 @@ class Server {
 
   Task<Result<void>> serve(apiserver::Access* access, const Feature::ServerScope* scope) {
     const auto node_warnings = [this](cmdutil::StatusWarnings* warnings) {
-      if (const auto& last = last_scrubber_warnings_) {
-        warnings->insert(warnings->end(), last->begin(), last->end());
-      } else {
-        scrubber_->append_warnings(*warnings);
-      }
+      scrubber_->append_warnings(*warnings);
       return own_node_.append_warnings(warnings);
     };
     SKIFF_CO_TRY(const ServedApi api, co_await serve_api({options_, *access, *scope, supervision_,
@@ -234,8 +230,6 @@ class Server {
     if (datastore_.has_database() || options_.membership.uses_etcd()) protect_files();
     const Result<void> started = co_await start_components(api);
     exits_.defer([api] { api.server.set_ready(false); });
-    // The API outlives the node and the features, which the scrubber asks for its warnings.
-    exits_.defer([this] { scrubber_->append_warnings(last_scrubber_warnings_.emplace()); });
     co_return started;
   }
 
@@ -530,8 +524,6 @@ class Server {
                                           options_.membership.encryption.has_own_keys()};
   OwnNode own_node_{env_, strands_.make_strand("node-strand"), options_, host_.addresses,
                     datastore_};
-  std::optional<cmdutil::StatusWarnings> last_scrubber_warnings_;  // set when the server stops
-
   daemon::ExitStack exits_;  // owns all other components
   daemon::Scrubber* scrubber_ = nullptr;
 };

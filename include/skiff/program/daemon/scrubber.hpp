@@ -76,7 +76,7 @@ class Scrubber {
   Task<void> run();
   // Checks what the next start needs, before the copies in memory are gone. Call after run().
   Task<void> finish();
-  // An agent's do not name it.
+  // An agent's do not name it. Outside run(), it asks only the rows that are checked at the stop.
   void append_warnings(cmdutil::StatusWarnings& warnings) const;
 
  private:
@@ -86,6 +86,7 @@ class Scrubber {
     TimePoint next_repair{};
     Duration repair_delay{};
     std::string check_failure{}, repair_failure{};  // of the last attempts
+    bool was_damaged = false;                       // when run() ended
   };
 
   void load_reports();
@@ -105,6 +106,7 @@ class Scrubber {
   std::list<Entry> entries_;
   std::vector<RepairReport> reports_;  // oldest first
   bool reports_saved_ = true;
+  bool is_running_ = false;
 };
 
 }  // namespace skiff::daemon
