@@ -1,4 +1,4 @@
-"""A node answers requests while its components end one after another. Under `./dev asan`, a handler that still uses one fails."""
+"""A node answers requests while its components end. Under `./dev asan`, a handler that uses an ended one fails."""
 import concurrent.futures
 import threading
 
