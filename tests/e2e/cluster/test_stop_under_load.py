@@ -53,11 +53,7 @@ def stop_while_reading(node, api, paths):
     assert node.process.returncode == 0
 
 
-def test_agent_stops_cleanly_while_clients_read(cluster):
+def test_agent_and_then_server_stop_cleanly_while_clients_read(cluster):
     server, agent = cluster
     stop_while_reading(agent, server.api, paths_of(agent))
-
-
-def test_server_stops_cleanly_while_clients_read(cluster):
-    server = cluster["a"]
     stop_while_reading(server, server.api, SERVER_PATHS + paths_of(server))
