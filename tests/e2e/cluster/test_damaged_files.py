@@ -1,6 +1,7 @@
 """Damages each kind of file in the table of docs/reference/data-directory.md, on running and stopped nodes. No wrong data
 is served, and each repair is reported. --damage-seed N chooses other files and faults."""
 import base64
+import contextlib
 import fnmatch
 import json
 import os
@@ -216,7 +217,8 @@ class Round:
 
 def check_keys_stay_in_pki(node):
     for path in *node.data.glob("copies/*"), *node.data.glob("damaged/files/*"):
-        assert not re.search(rb"PRIVATE KEY|client-key-data|Root keys", path.read_bytes()), path
+        with contextlib.suppress(FileNotFoundError):  # a further repair removes an earlier kept version
+            assert not re.search(rb"PRIVATE KEY|client-key-data|Root keys", path.read_bytes()), path
     for path in node.data.glob("pki/.*"):
         assert path.stat().st_mode & 0o077 == 0, path
 
