@@ -216,9 +216,12 @@ class Round:
 
 
 def check_keys_stay_in_pki(node):
-    for path in *node.data.glob("copies/*"), *node.data.glob("damaged/files/*"):
+    contents = {path: path.read_bytes() for path in node.data.glob("copies/*")}
+    for path in node.data.glob("damaged/files/*"):
         with contextlib.suppress(FileNotFoundError):  # a further repair removes an earlier kept version
-            assert not re.search(rb"PRIVATE KEY|client-key-data|Root keys", path.read_bytes()), path
+            contents[path] = path.read_bytes()
+    for path, content in contents.items():
+        assert not re.search(rb"PRIVATE KEY|client-key-data|Root keys", content), path
     for path in node.data.glob("pki/.*"):
         assert path.stat().st_mode & 0o077 == 0, path
 
